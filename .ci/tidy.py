@@ -16,7 +16,6 @@ import posixpath
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import clang_tidy
@@ -34,30 +33,27 @@ MAY_INCLUDE = {
     "quorum": {"quorum", "base"},
     "lmdb-store": {"lmdb-store", "quorum", "base"},
     "cluster": {"cluster", "resp", "consensus", "quorum", "base"},
-    "server": {"server", "cluster", "lmdb-store", "consensus", "quorum", "resp", "base"},
+    "formats": {"formats", "cluster", "quorum", "resp", "base"},
+    "server": {"server", "formats", "cluster", "lmdb-store", "consensus", "quorum", "resp", "base"},
+    "tools": {"tools", "formats", "cluster", "lmdb-store", "consensus", "quorum", "resp", "base"},
+    "tools/inspect": {"tools", "server", "cluster", "lmdb-store", "consensus", "quorum", "base"},
+    "simulation": {"simulation", "server", "formats", "cluster", "lmdb-store", "consensus", "quorum", "resp", "base"},
     "redis-tests": set(),
     "bench": {"bench", "cluster", "resp", "consensus", "quorum", "base"},
 }
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
-    "server": ["process", "stats", "memory", "json", "rdb", "eval", "table", "acl", "traffic", "commands/data", "scripting",
-               "config", "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
-               "admin/commands", "connection_commands", "startup", "tools/connection", "tools/import", "tools/backup",
-               "tools/export", "tools/compare", "tools/rdb_export", "tools/init", "tools", "testing"],
+    "server": ["process", "stats", "memory", "eval", "table", "acl", "traffic", "commands/data", "scripting", "config",
+               "replication", "feed", "shard", "execution", "client", "http", "node", "admin", "commands/admin",
+               "commands/connection", "startup", "testing"],
+    "formats": ["protocol", "json", "rdb", "streams", "bloom", "feed"],
+    "tools": ["connection", "import", "backup", "export", "compare", "rdb_export", "init", "commands/common",
+              "commands/cluster", "commands/backup", "commands/migration", "commands", "inspect"],
     "quorum": ["model", "quorums", "writers", "repair", "testing"],
     "cluster": ["map", "net", "membership"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "testing"],
 }
-
-# The only parts of server/ that server/tools/ may include, besides itself: three format libraries and single headers.
-SHARED_WITH_TOOLS = (
-    "server/backup/format/", "server/json/", "server/rdb/",
-    "server/backup/load_marks.h", "server/commands/data/streams/stream_layout.h", "server/eval/bulk_format.h",
-    "server/commands/data/bloom/chunk_format.h", "server/process/request_cost.h",
-    "server/eval/resolve_rule.h", "server/process/error_table.h", "server/process/progress_pacer.h",
-    "server/process/text.h", "server/process/version.h", "server/replication/transfer/rebuild_wire.h",
-)
 
 # The libraries each folder may use, by how their headers begin.
 LIBRARIES = {
@@ -67,8 +63,10 @@ LIBRARIES = {
     "quorum": {"absl/"},
     "lmdb-store": {"lmdb.h", "absl/", "spdlog/", "fmt/"},
     "cluster": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/"},
-    "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "CLI/",
-               "curl/", "pugixml.hpp", "re2/"},
+    "formats": {"absl/", "nlohmann/", "re2/"},
+    "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "re2/"},
+    "tools": {"absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "CLI/", "curl/", "pugixml.hpp", "re2/"},
+    "simulation": {"absl/", "spdlog/", "fmt/"},
     "redis-tests": {"hiredis/", "event2/"},
     "bench": {"event2/", "absl/", "fmt/", "hiredis/"},
 }
@@ -126,13 +124,14 @@ def is_test(path):
 
 def folders_include_what_they_may(tree):
     for path in tree.cpp():
+        allowed = MAY_INCLUDE.get(posixpath.dirname(path)) or MAY_INCLUDE[folder_of(path)]
         for line, header in tree.includes(path):
             if not header.startswith('"'):
                 continue
             name = header.strip('"')
             if name not in tree.files:
                 yield f"{path}:{line}: {header} is no file; include paths start at the root"
-            elif folder_of(name) not in MAY_INCLUDE[folder_of(path)]:
+            elif folder_of(name) not in allowed:
                 yield f"{path}:{line}: {folder_of(path)}/ may not include {folder_of(name)}/"
 
 
@@ -155,15 +154,6 @@ def subfolders_include_only_lower_layers(tree):
                 name = header.strip('"')
                 if folder_of(name) == folder_of(path) and (layer_of(name) or 0) > layer_of(path):
                     yield f"{path}:{line}: {posixpath.dirname(path)}/ may not include {posixpath.dirname(name)}/"
-
-
-def tools_include_only_shared_headers(tree: Tree) -> Iterator[str]:
-    for path in tree.cpp():
-        if path.startswith("server/tools/"):
-            for line, header in tree.includes(path):
-                name = header.strip('"')
-                if folder_of(name) == "server" and not name.startswith(("server/tools/", *SHARED_WITH_TOOLS)):
-                    yield f"{path}:{line}: the tools may not include {header}, which SHARED_WITH_TOOLS does not list"
 
 
 def folders_use_the_libraries_they_may(tree):
@@ -324,19 +314,18 @@ def the_readme_tells_the_truth(tree):
 
 
 def image_tags_name_the_version(tree):
-    """server/process/version.h is the source of the version. Manifests cannot include it, so they are compared."""
-    version = re.search(r'kCapstanVersion = "([^"]+)"', tree.files.get("server/process/version.h", ""))
+    """base/version.h is the source of the version. Manifests cannot include it, so they are compared."""
+    version = re.search(r'kCapstanVersion = "([^"]+)"', tree.files.get("base/version.h", ""))
     for path, text in tree.files.items():
         for tag in re.finditer(r"\bcapstan:(\d+\.\d+\.\d+)", text if path.startswith(("deploy/", "docs/")) else ""):
             if version is None or tag.group(1) != version.group(1):
                 yield f"{path}:{cpp.line_of(text, tag.start())}: {tag.group()} is not the version in version.h"
 
 
-RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers, tools_include_only_shared_headers,
-         folders_use_the_libraries_they_may, pure_folders_see_no_outside_world,
-         production_code_includes_no_test_code, no_include_cycles, headers_are_guarded, file_sizes, function_sizes,
-         tests_are_listed, sources_are_listed, tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth,
-         image_tags_name_the_version]
+RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers, folders_use_the_libraries_they_may,
+         pure_folders_see_no_outside_world, production_code_includes_no_test_code, no_include_cycles,
+         headers_are_guarded, file_sizes, function_sizes, tests_are_listed, sources_are_listed,
+         tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth, image_tags_name_the_version]
 
 
 # ---- what needs other programs -------------------------------------------------------------------------------------

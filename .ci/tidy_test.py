@@ -10,17 +10,16 @@ USAGE = "usage: capstan\n  up   x\nEND\n  fly  y\n"
 SAMPLES = [
     (tidy.folders_include_what_they_may,
      [{"base/a.h": '#include "resp/b.h"\n', "resp/b.h": ""}, {"resp/a.cc": '#include "b.h"\n', "resp/b.h": ""},
-      {"bench/a.cc": '#include "server/b.h"\n', "server/b.h": ""}],
-     [{"resp/a.h": '#include "base/b.h"\n', "base/b.h": ""}]),
+      {"bench/a.cc": '#include "server/b.h"\n', "server/b.h": ""},
+      {"tools/init/a.cc": '#include "server/b.h"\n', "server/b.h": ""}],
+     [{"resp/a.h": '#include "base/b.h"\n', "base/b.h": ""},
+      {"tools/inspect/a.cc": '#include "server/b.h"\n', "server/b.h": ""}]),
     (tidy.subfolders_include_only_lower_layers,
      [{"server/client/a.cc": '#include "server/node/b.h"\n'}, {"server/a.cc": ""}, {"lmdb-store/new/a.h": ""},
       {"server/commands/data/a.cc": '#include "server/shard/b.h"\n'},
       {"server/commands/data/sets/a.cc": '#include "server/shard/bulk/b.h"\n'}],
      [{"server/node/a.cc": '#include "server/client/b.h"\n#include "lmdb-store/keyspace/c.h"\n', "server/main.cc": ""},
       {"server/eval/a_test.cc": '#include "server/testing/b.h"\n'}]),
-    (tidy.tools_include_only_shared_headers,
-     [{"server/tools/a.cc": '#include "server/shard/b.h"\n'}, {"server/tools/init/a.h": '#include "server/eval/b.h"\n'}],
-     [{"server/tools/a.cc": '#include "server/rdb/b.h"\n#include "server/process/text.h"\n#include "server/tools/c.h"\n'}]),
     (tidy.folders_use_the_libraries_they_may,
      [{"server/a.cc": "#include <lmdb.h>\n"}, {"resp/a.cc": "#include <event2/event.h>\n"},
       {"base/a.h": "#include <boost/asio.hpp>\n"}, {"quorum/a.cc": "#include <spdlog/spdlog.h>\n"}],
@@ -67,8 +66,8 @@ SAMPLES = [
      [{}, {"README.md": "run `./capstan fly`", "capstan": USAGE}, {"README.md": "[a](docs/a.md)"}],
      [{"README.md": "./capstan up, see [a](docs/a.md) and [docs](docs/)", "capstan": USAGE, "docs/a.md": ""}]),
     (tidy.image_tags_name_the_version,
-     [{"server/process/version.h": 'kCapstanVersion = "1.2.0"', "deploy/a.yaml": "image: capstan:1.1.0"}],
-     [{"server/process/version.h": 'kCapstanVersion = "1.2.0"', "deploy/a.yaml": "image: capstan:1.2.0"}]),
+     [{"base/version.h": 'kCapstanVersion = "1.2.0"', "deploy/a.yaml": "image: capstan:1.1.0"}],
+     [{"base/version.h": 'kCapstanVersion = "1.2.0"', "deploy/a.yaml": "image: capstan:1.2.0"}]),
 ]
 
 

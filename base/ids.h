@@ -29,11 +29,11 @@ inline constexpr Database kSessionDatabase = 16;
 inline constexpr Database kScriptDatabase = 17;
 inline constexpr Database kFunctionDatabase = 18;
 // The cluster map in shard 0. In every shard, its open transactions (server/eval/transaction_rows.h) and its part in
-// a split or merge (server/backup/transfer_state.h).
+// a split or merge (server/feed/transfer_state.h).
 inline constexpr Database kSystemDatabase = 19;
-// A shard's change feed subscribers and standby role (server/backup/feed_control.h). From Capability::kChangeFeed on.
+// A shard's change feed subscribers and standby role (server/feed/feed_control.h). From Capability::kChangeFeed on.
 inline constexpr Database kFeedDatabase = 20;
-// A copy that is being loaded, and the state of the load (server/backup/standby_store.h).
+// A copy that is being loaded, and the state of the load (server/feed/standby_store.h).
 inline constexpr Database kStagingDatabase = 21;
 inline constexpr Database kStandbyDatabase = 22;
 // Staged bulk writes (server/eval/bulk_format.h). From Capability::kBulkWrites on.

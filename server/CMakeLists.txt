@@ -1,21 +1,3 @@
-# ---- formats that the server and the tools share
-add_library(capstan-feed-format)
-capstan_batch(capstan-feed-format backup/format)
-target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
-
-add_library(capstan-errors process/error_table.cc)
-target_link_libraries(capstan-errors PUBLIC capstan-resp)
-
-add_library(capstan-rdb)
-capstan_batch(capstan-rdb rdb)
-target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base absl::btree PRIVATE capstan-json PkgConfig::LZF)
-
-add_library(capstan-json)
-capstan_batch(capstan-json json)
-target_link_libraries(capstan-json PUBLIC capstan-quorum capstan-base absl::btree absl::flat_hash_map
-    PRIVATE ${RE2_LIBRARY} absl::base)
-
-# ---- the server
 # Every batch of the server includes call.h, which takes two seconds to parse.
 set(server_headers ${THIRD_PARTY_HEADERS} [["server/table/call.h"]])
 add_library(precompiled-for-server OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
@@ -40,34 +22,35 @@ target_precompile_headers(capstan-server REUSE_FROM precompiled-for-server)
 # A batch that includes shard.h spends 10 to 15 s on the templates in its headers, so each further one slows down a full
 # build. But an edit recompiles a whole batch, so split one that takes over 25 s in build/debug.
 capstan_batch(capstan-server shard shard/bulk shard/commands shard/eviction shard/quorums shard/replica
-    shard/transactions shard/transfer)
-capstan_batch(capstan-server execution execution/transactions execution/transfer)
+    shard/transactions shard/resharding)
+capstan_batch(capstan-server execution execution/blocking execution/forwarding execution/reads execution/replies
+    execution/resharding execution/transactions)
 capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking)
-capstan_batch(${clients_target} node/worker connection_commands)
+capstan_batch(${clients_target} node/worker commands/connection)
 capstan_batch(capstan-server-admin node node/membership node/sentinel startup)
 capstan_batch(capstan-server-admin admin/health admin/manual http)
-capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
+capstan_batch(capstan-server-admin admin commands/admin commands/admin/cluster commands/data/dump)
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
-    backup)
-capstan_batch(capstan-server eval)
-capstan_batch(capstan-server table acl stats traffic memory)
+    feed)
+capstan_batch(capstan-server eval memory)
+capstan_batch(capstan-server table acl stats traffic)
 capstan_batch(${commands_target} scripting scripting/lua)
 capstan_batch(capstan-server commands/data/common commands/data/strings)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
-    execution/lost_calls.cc execution/receipt_writer.cc execution/request_order.cc execution/session_tracker.cc
-    execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
-    execution/admission.cc table/expired_removal.cc
+    execution/forwarding/forwarder.cc execution/forwarding/lost_calls.cc execution/forwarding/receipt_writer.cc
+    execution/reads/follower_reads.cc execution/reads/max_age.cc execution/reads/read_grants.cc
+    execution/admission.cc execution/request_order.cc execution/session_tracker.cc table/expired_removal.cc
     execution/local_replica.cc execution/timeouts.cc replication/transfer/rebuild_driver.cc shard/eviction/renewal_guard.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
-    execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
+    execution/resharding/transfer_driver.cc execution/resharding/transfer_reporter.cc
     shard/quorums/home_replica.cc replication/group_member.cc replication/shared_record.cc
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
 capstan_batch(${commands_target} commands/data/sorted_sets)
 capstan_batch(${commands_target} commands/data/streams commands/data/keys)
-target_link_libraries(capstan-server PUBLIC capstan-errors capstan-feed-format capstan-rdb capstan-json
+target_link_libraries(capstan-server PUBLIC capstan-formats
     PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA absl::stacktrace absl::str_format absl::symbolize)
 target_link_libraries(${commands_target} PRIVATE PkgConfig::LUA)
 
@@ -85,9 +68,6 @@ elseif(CMAKE_BUILD_TYPE STREQUAL Debug)
   target_precompile_headers(capstan-server-admin REUSE_FROM precompiled-for-server)
 endif()
 capstan_batch(capstan-server-admin config process)
-get_target_property(admin_sources capstan-server-admin SOURCES)
-list(FILTER admin_sources EXCLUDE REGEX "process/error_table[.]cc$")  # it is in capstan-errors
-set_target_properties(capstan-server-admin PROPERTIES SOURCES "${admin_sources}")
 include(http/sources.cmake)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
@@ -111,59 +91,23 @@ if(NOT CAPSTAN_SANITIZE)  # sanitizers bring their own allocator and signal stac
   target_link_libraries(capstan-server-bin PRIVATE PkgConfig::JEMALLOC)
 endif()
 
-if(NOT CAPSTAN_TOOLS)
-  return()
-endif()
-
-# ---- the tools
-add_executable(capstan-inspect)
-capstan_batch(capstan-inspect inspect)
-target_compile_options(capstan-inspect PRIVATE $<$<CONFIG:Release>:-O1>)
-target_link_libraries(capstan-inspect PRIVATE capstan-server)
-
-# The work per key is in a library, because capstan-admin itself is not optimised.
-add_library(capstan-tools)
-capstan_batch(capstan-tools tools/compare tools/rdb_export)
-capstan_batch(capstan-tools tools/backup)
-capstan_batch(capstan-tools tools/export)
-capstan_batch(capstan-tools tools/init)
-capstan_batch(capstan-tools tools/import tools/connection)
-target_compile_options(capstan-tools PRIVATE $<$<CONFIG:Release>:-O1>)
-if(CAPSTAN_SANITIZE)
-  target_compile_options(capstan-tools PRIVATE -O0)
-endif()
-target_link_libraries(capstan-tools PUBLIC capstan-errors capstan-feed-format capstan-rdb capstan-json capstan-cluster absl::flat_hash_set
-    nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::PUGIXML
-    ${RE2_LIBRARY} PkgConfig::ZLIB PkgConfig::ZSTD absl::strings absl::time)
-
-# Optimising CLI11 and nlohmann-json would dominate the build.
-add_executable(capstan-admin)
-capstan_batch(capstan-admin tools)
-target_compile_options(capstan-admin PRIVATE -O0)
-target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
-
 # ---- tests
 # What they compare with lies in the source tree.
-set_source_files_properties(admin/manual/generated_pages_test.cc config/config_test.cc process/error_table_test.cc
-    testing/simulation/operations_simulation_test.cc PROPERTIES
+set_source_files_properties(admin/manual/generated_pages_test.cc config/config_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc process/error_table_test.cc
-    process/crash_report_test.cc
-    BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc json/editor_test.cc
+capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc process/crash_report_test.cc
+    BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/commands/cold_attempt_test.cc
           shard/replica/replica_parts_test.cc
-    BATCH commands/data/common/sliced_command_test.cc eval/request_memory_test.cc table/request_guard_test.cc
-    BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
-          tools/backup/feed_cut_test.cc tools/backup/aws_roles_test.cc
+    BATCH commands/data/common/sliced_command_test.cc memory/request_memory_test.cc table/request_guard_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/pubsub/subscriptions_test.cc
           commands/data/common/arguments_test.cc commands/data/bitmaps/bits_test.cc
           commands/data/keys/expire_options_test.cc commands/data/geo/geohash_test.cc commands/data/strings/lcs_test.cc
           commands/data/strings/set_options_test.cc commands/data/keys/slot_walk_test.cc
           commands/data/common/slicing_test.cc commands/data/common/version_text_test.cc eval/event_test.cc
           eval/field_deadlines_test.cc execution/batch_test.cc execution/shard_activity_test.cc process/machine_memory_test.cc
-          process/progress_pacer_test.cc memory/memory_ledger_test.cc memory/request_turns_test.cc
+          memory/memory_ledger_test.cc memory/request_turns_test.cc
           memory/evaluation_turns_test.cc memory/waiting_line_test.cc scripting/script_memory_test.cc
-          json/lru_cache_test.cc
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
           eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc
@@ -171,7 +115,8 @@ capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc 
           eval/dependencies_test.cc eval/key_operations_test.cc eval/key_view_test.cc eval/key_writer_test.cc
           eval/lock_table_test.cc eval/row_reader_test.cc eval/string_operations_test.cc eval/write_set_test.cc
           eval/overlay_order_test.cc shard/bulk/bulk_intents_test.cc
-          execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc execution/timer_test.cc
+          execution/blocking/blocked_tasks_test.cc execution/forwarding/forwarding_test.cc table/gather_test.cc
+          execution/timer_test.cc
     BATCH commands/data/common/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc
           node/worker/shard_lifecycle_test.cc node/worker/sync_scheduler_test.cc
           node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
@@ -181,14 +126,13 @@ capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc 
           table/router_test.cc table/syntax_test.cc table/command_traits_test.cc table/complete_row_test.cc
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc
           execution/transactions/transaction_queue_test.cc shard/transactions/branch_messages_test.cc
-    BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
-    BATCH execution/transfer/slot_use_test.cc
-          execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
-          backup/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc
+    BATCH feed/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
+    BATCH execution/resharding/slot_use_test.cc
+          execution/resharding/transfer_driver_test.cc shard/resharding/transfer_messages_test.cc
+          feed/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc
           stats/figures_test.cc
           shard/file_planner_test.cc)
 if(CAPSTAN_TESTS)
-  target_link_libraries(server-tests PRIVATE capstan-tools)
   if(NOT CAPSTAN_SANITIZE)
     target_sources(server-tests PRIVATE process/interposed/pthread_create.cc)
   endif()
@@ -197,32 +141,6 @@ if(CAPSTAN_TESTS)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing capstan-quorum-oracle)
   target_link_libraries(server-tests PRIVATE capstan-server-testing)
-
-  add_library(capstan-simulation)
-  capstan_batch(capstan-simulation testing/simulation testing/simulation/machines testing/simulation/connections)
-  capstan_batch(capstan-simulation testing/simulation/operations)
-  target_compile_options(capstan-simulation PRIVATE $<$<CONFIG:Release>:-O1>)
-  target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
-  capstan_tests(simulation
-      BATCH testing/simulation/operations_simulation_test.cc testing/simulation/forwarding_simulation_test.cc
-            testing/simulation/catch_up_simulation_test.cc testing/simulation/site_transfer_simulation_test.cc
-            testing/simulation/renewal_simulation_test.cc testing/simulation/backlog_simulation_test.cc
-      BATCH testing/simulation/small_disk_simulation_test.cc testing/simulation/window_messages_simulation_test.cc
-            testing/simulation/request_groups_simulation_test.cc testing/simulation/quorum_write_simulation_test.cc
-      BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
-            testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
-      BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc
-            testing/simulation/follower_read_simulation_test.cc testing/simulation/group_simulation_test.cc
-            testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
-            testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
-            testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
-            testing/simulation/overload_simulation_test.cc
-            testing/simulation/max_age_simulation_test.cc testing/simulation/cold_replica_simulation_test.cc
-            testing/simulation/pipeline_prefix_simulation_test.cc testing/simulation/publishing_run_simulation_test.cc)
-  target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
-  if(NOT CAPSTAN_SANITIZE)
-    target_link_libraries(simulation-tests PRIVATE PkgConfig::JEMALLOC)
-  endif()
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz testing/fuzz)

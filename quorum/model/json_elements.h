@@ -17,7 +17,7 @@ inline constexpr std::string_view kJsonRootId = "\xffr";
 inline constexpr std::string_view kJsonOrderPrefix = "\xffo";
 inline constexpr std::string_view kJsonNextId = "\xffn";
 
-// An edit changes a part of a member's text (server/json/elements.h). A document's edits come before its other
+// An edit changes a part of a member's text (formats/json/elements.h). A document's edits come before its other
 // elements, in the order of their ids. They are written from Capability::kJsonEdits on.
 inline constexpr std::string_view kJsonEditPrefix = "\377e";
 // The value of the edits that need Capability::kJsonCompaction: the mark of a member with compacted text, and the cut

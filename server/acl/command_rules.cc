@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/table/command_info.h"
 #include "server/table/redis_commands.h"
 

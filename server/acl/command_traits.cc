@@ -1,6 +1,6 @@
 #include "server/acl/command_traits.h"
 
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/table/command_info.h"
 
 namespace capstan::acl {

@@ -1,6 +1,6 @@
 #include "server/acl/selector.h"
 
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/table/key_positions.h"
 
 namespace capstan::acl {

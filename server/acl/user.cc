@@ -7,7 +7,7 @@
 #include <algorithm>
 #include <tuple>
 
-#include "server/process/text.h"
+#include "base/text.h"
 
 namespace capstan::acl {
 namespace {

@@ -3,11 +3,11 @@
 #include <algorithm>
 #include <optional>
 
+#include "base/text.h"
 #include "resp/number.h"
 #include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/connection.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

@@ -5,11 +5,11 @@
 
 #include <filesystem>
 
+#include "base/version.h"
 #include "server/admin/info_sections.h"
 #include "server/config/memory_plan.h"
 #include "server/node/node.h"
 #include "server/process/machine_memory.h"
-#include "server/process/version.h"
 
 namespace capstan {
 namespace {

@@ -8,12 +8,12 @@
 #include <numeric>
 #include <optional>
 
+#include "base/text.h"
 #include "lmdb-store/io/sync_timer.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/admin/info_sections.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/node.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

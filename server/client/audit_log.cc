@@ -4,11 +4,11 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/monitor.h"
 #include "server/process/log.h"
-#include "server/process/text.h"
 #include "server/table/command_info.h"
 
 namespace capstan {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "formats/json/cache_memory.h"
 #include "server/client/access_control.h"
 #include "server/client/blocked_client.h"
 #include "server/client/client_set.h"
@@ -21,7 +22,6 @@
 #include "server/config/memory_plan.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
-#include "server/json/cache_memory.h"
 #include "server/table/key_positions.h"
 #include "server/traffic/traffic_sampler.h"
 

@@ -4,7 +4,7 @@
 #include <charconv>
 #include <utility>
 
-#include "server/process/text.h"
+#include "base/text.h"
 
 namespace capstan {
 namespace {

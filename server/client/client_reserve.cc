@@ -12,7 +12,7 @@ namespace {
 
 // Tools and probes send these as they connect. Some libraries keep the application's commands queued only until their
 // handshake succeeds, so theirs must not. One that polls INFO waits while that reports `loading:1`
-// (admin/commands/info.cc), but goes on after NOPERM.
+// (commands/admin/info.cc), but goes on after NOPERM.
 bool is_allowed_greeting(const Session& session, std::string_view name, const CommandSpec& spec,
                          std::span<const std::string_view> words) {
   constexpr std::string_view kGreetings[] = {"auth", "client", "command", "hello", "quit", "select"};

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/text.h"
 #include "quorum/quorums/token.h"
 #include "server/client/access_control.h"
 #include "server/client/client_host.h"
@@ -11,7 +12,6 @@
 #include "server/client/row_room.h"
 #include "server/client/write_pause.h"
 #include "server/commands/data/common/scan_options.h"
-#include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/misplaced_level.h"

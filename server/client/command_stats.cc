@@ -1,7 +1,7 @@
 #include "server/client/command_stats.h"
 
 #include "base/clock.h"
-#include "server/process/error_table.h"
+#include "formats/protocol/error_table.h"
 
 namespace capstan {
 namespace {

@@ -3,11 +3,11 @@
 #include <algorithm>
 #include <cstdio>
 
+#include "base/text.h"
 #include "base/text_file.h"
 #include "cluster/map/placement_policy.h"
 #include "server/config/directives.h"
 #include "server/config/value_text.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cmath>
 
+#include "base/text.h"
 #include "server/client/client_context.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

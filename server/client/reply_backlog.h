@@ -1,7 +1,7 @@
 // Counts a connection's unsent replies towards the node's share, and pauses the connection while that share is full and
 // it holds more than its fair part (docs/reference/clients.md, "Taking turns"). A paused connection takes no commands,
-// and those that it has sent on wait at their shards (execution/paused_clients.h). That costs a client nothing as long
-// as it has replies to read.
+// and those that it has sent on wait at their shards (execution/replies/paused_clients.h). That costs a client nothing
+// as long as it has replies to read.
 //
 // A slow client is not paused, because it may be sending a whole pipeline before it reads. A crowded node makes that
 // exception only for a stalled client whose requests back up in the socket. A gateway has received its whole request,

@@ -3,8 +3,8 @@
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
 #include "server/client/spanning_waits.h"
-#include "server/execution/task_replies.h"
-#include "server/execution/transfer/slot_use.h"
+#include "server/execution/replies/task_replies.h"
+#include "server/execution/resharding/slot_use.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

@@ -11,7 +11,7 @@
 #include <string_view>
 #include <utility>
 
-#include "server/process/error_table.h"
+#include "formats/protocol/error_table.h"
 
 namespace capstan {
 

@@ -4,9 +4,9 @@
 
 #include <cstdint>
 
-#include "server/eval/request_memory.h"
 #include "server/execution/task.h"
 #include "server/memory/evaluation_turns.h"
+#include "server/memory/request_memory.h"
 
 namespace capstan {
 

@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "formats/protocol/request_cost.h"
 #include "resp/writer.h"
 #include "server/client/audited_commands.h"
 #include "server/client/client_library.h"
@@ -20,7 +21,6 @@
 #include "server/client/watched_keys.h"
 #include "server/config/listener.h"
 #include "server/execution/task.h"
-#include "server/process/request_cost.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
 

@@ -4,10 +4,10 @@
 
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
-#include "server/execution/task_replies.h"
+#include "server/execution/replies/task_replies.h"
+#include "server/execution/resharding/slot_use.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"
-#include "server/execution/transfer/slot_use.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

@@ -1,12 +1,12 @@
 // Keeps a connection's STRONG reads in its input buffer until this follower has a read index for them
-// (server/execution/follower_reads.h). They then run on the fast path, without a Task. One ticket covers all the bytes
-// that had arrived when it was taken. Belongs to the worker.
+// (server/execution/reads/follower_reads.h). They then run on the fast path, without a Task. One ticket covers all the
+// bytes that had arrived when it was taken. Belongs to the worker.
 #pragma once
 
 #include <vector>
 
 #include "server/client/connection.h"
-#include "server/execution/follower_reads.h"
+#include "server/execution/reads/follower_reads.h"
 
 namespace capstan {
 

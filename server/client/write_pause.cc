@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "resp/reply_items.h"
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
-#include "server/process/text.h"
 #include "server/scripting/script_source.h"
 
 namespace capstan {

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "resp/number.h"
 #include "server/config/directive_rows.h"
 #include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

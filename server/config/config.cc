@@ -8,12 +8,12 @@
 #include <memory>
 #include <set>
 
+#include "base/text.h"
 #include "base/text_file.h"
 #include "resp/glob.h"
 #include "server/config/config_text.h"
 #include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

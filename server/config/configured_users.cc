@@ -2,12 +2,12 @@
 
 #include <unistd.h>
 
+#include "base/text.h"
 #include "base/text_file.h"
 #include "server/config/config.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/config_text.h"
 #include "server/config/value_text.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

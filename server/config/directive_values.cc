@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <filesystem>
 
+#include "base/text.h"
 #include "resp/number.h"
 #include "server/config/client_memory_limits.h"
 #include "server/config/directives.h"
@@ -10,7 +11,6 @@
 #include "server/config/tls_directives.h"
 #include "server/config/value_text.h"
 #include "server/process/machine_memory.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

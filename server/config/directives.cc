@@ -2,6 +2,7 @@
 #include "server/config/directives.h"
 
 #include "base/slot.h"
+#include "base/text.h"
 #include "cluster/net/address.h"
 #include "quorum/model/record.h"
 #include "resp/number.h"
@@ -11,7 +12,6 @@
 #include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
 #include "server/eval/event.h"
-#include "server/process/text.h"
 #include "server/scripting/lua_resolver.h"
 
 namespace capstan {

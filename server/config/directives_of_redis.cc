@@ -3,11 +3,11 @@
 //
 // A directive is ignored only if it tunes something that Capstan lacks, or if Capstan is on its safe side anyway. A
 // value that asks for a protection, an address or another result is refused.
+#include "base/text.h"
 #include "resp/number.h"
 #include "server/config/directive_rows.h"
 #include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

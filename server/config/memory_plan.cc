@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "formats/json/cache_memory.h"
 #include "server/config/settings.h"
-#include "server/json/cache_memory.h"
 
 namespace capstan {
 namespace {

@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "resp/number.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

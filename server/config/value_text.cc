@@ -4,9 +4,9 @@
 #include <functional>
 
 #include "base/digits.h"
+#include "base/text.h"
 #include "quorum/model/resolve.h"
 #include "resp/inline.h"
-#include "server/process/text.h"
 #include "server/table/level.h"
 
 namespace capstan {

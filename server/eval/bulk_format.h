@@ -8,13 +8,13 @@
 #include <string_view>
 #include <vector>
 
-#include "server/backup/format/bulk_fields.h"
+#include "formats/feed/bulk_fields.h"
 #include "server/eval/evaluation.h"
 
 namespace capstan {
 
 // Exists in kFeedDatabase while a standby may know neither kChange nor the deadlines of fields
-// (server/backup/released_link.h).
+// (server/feed/released_link.h).
 inline constexpr std::string_view kReleasedLinkKey = "released-link";
 bool feeds_released_link(const lmdb_store::Keyspace& keyspace);
 

@@ -1,10 +1,10 @@
 #include "server/eval/conflict_resolver.h"
 
+#include "formats/json/text.h"
 #include "quorum/model/blind_increment.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/json_elements.h"
 #include "quorum/model/outlived.h"
-#include "server/json/text.h"
 
 namespace capstan {
 

@@ -10,11 +10,11 @@
 #include <utility>
 #include <vector>
 
+#include "formats/protocol/resolve_rule.h"
 #include "quorum/model/key_state.h"
 #include "quorum/model/resolve.h"
 #include "server/eval/key_ref.h"
 #include "server/eval/overlay_elements.h"
-#include "server/eval/resolve_rule.h"
 
 namespace capstan {
 

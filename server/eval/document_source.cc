@@ -1,7 +1,7 @@
 #include "server/eval/document_source.h"
 
+#include "formats/json/text.h"
 #include "quorum/model/blind_increment.h"
-#include "server/json/text.h"
 
 namespace capstan {
 namespace {

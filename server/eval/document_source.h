@@ -1,10 +1,10 @@
-// Gives server/json/ the elements of a stored document.
+// Gives formats/json/ the elements of a stored document.
 #pragma once
 
 #include <forward_list>
 
+#include "formats/json/element_source.h"
 #include "server/eval/evaluation_state.h"
-#include "server/json/element_source.h"
 
 namespace capstan {
 

@@ -13,7 +13,7 @@
 
 #include "quorum/model/effects.h"
 #include "resp/growth_watcher.h"
-#include "server/eval/request_memory.h"
+#include "server/memory/request_memory.h"
 
 namespace capstan {
 

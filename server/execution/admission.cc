@@ -8,7 +8,7 @@
 #include "quorum/quorums/token.h"
 #include "server/commands/data/keys/siblings.h"
 #include "server/execution/consistency_rules.h"
-#include "server/execution/max_age.h"
+#include "server/execution/reads/max_age.h"
 #include "server/execution/task_keys.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/quorums/shard_quorums.h"

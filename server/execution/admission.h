@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "server/execution/forwarder.h"
+#include "server/execution/forwarding/forwarder.h"
 
 namespace capstan {
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "server/execution/admission.h"
-#include "server/execution/blocking_queue.h"
+#include "server/execution/blocking/blocking_queue.h"
 #include "server/execution/request_grouper.h"
 
 namespace capstan {

@@ -12,7 +12,7 @@
 #include "cluster/map/nodes.h"
 #include "server/config/settings.h"
 #include "server/eval/event.h"
-#include "server/execution/message_buffer.h"
+#include "server/execution/forwarding/message_buffer.h"
 #include "server/execution/progress_log.h"
 #include "server/execution/task.h"
 #include "server/stats/figures.h"

@@ -1,6 +1,6 @@
 #include "server/execution/request_grouper.h"
 
-#include "server/execution/call_batches.h"
+#include "server/execution/forwarding/call_batches.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/shard.h"
 #include "server/table/command_info.h"

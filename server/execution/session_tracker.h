@@ -7,7 +7,7 @@
 #include <optional>
 #include <vector>
 
-#include "server/execution/pending_replies.h"
+#include "server/execution/replies/pending_replies.h"
 #include "server/execution/request_order.h"
 #include "server/execution/task_keys.h"
 

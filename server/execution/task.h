@@ -13,13 +13,13 @@
 
 #include "cluster/map/slot_table.h"
 #include "consensus/types.h"
+#include "formats/protocol/error_table.h"
 #include "quorum/model/clock.h"
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
 #include "server/execution/fetch_budget.h"
 #include "server/execution/lazy_part.h"
 #include "server/execution/request_deadline.h"
-#include "server/process/error_table.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/stats/task_trace.h"
 #include "server/table/call.h"
@@ -121,7 +121,7 @@ struct HoldersRequest {
   uint32_t holders = 0;
 };
 
-// A step of a split or merge (server/shard/transfer/transfer_messages.h).
+// A step of a split or merge (server/shard/resharding/transfer_messages.h).
 struct TransferStep {
   std::string request;   // encoded
   bool imports = false;  // it waits for memory, like a client's write

@@ -3,8 +3,8 @@
 #include <string>
 
 #include "base/check.h"
+#include "formats/protocol/error_table.h"
 #include "server/execution/transaction_runner.h"
-#include "server/process/error_table.h"
 #include "server/process/running_command.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_applier.h"

@@ -2,9 +2,9 @@
 // Belongs to the worker.
 #pragma once
 
-#include "server/execution/receipt_writer.h"
+#include "server/execution/forwarding/receipt_writer.h"
+#include "server/execution/resharding/slot_gate.h"
 #include "server/execution/session_tracker.h"
-#include "server/execution/transfer/slot_gate.h"
 
 namespace capstan {
 

@@ -1,8 +1,8 @@
 // The size of a task's commands, for the limit on one request. Pure.
 #pragma once
 
+#include "formats/protocol/request_cost.h"
 #include "server/execution/task.h"
-#include "server/process/request_cost.h"
 
 namespace capstan {
 

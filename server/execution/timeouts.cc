@@ -1,6 +1,6 @@
 #include "server/execution/timeouts.h"
 
-#include "server/execution/forwarding.h"
+#include "server/execution/forwarding/forwarding.h"
 #include "server/shard/transactions/transaction_mutant.h"
 #include "server/table/key_positions.h"
 

@@ -1,8 +1,8 @@
 #include "server/execution/transaction_runner.h"
 
 #include "base/check.h"
+#include "server/execution/replies/task_replies.h"
 #include "server/execution/task_keys.h"
-#include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/cold_attempt.h"

@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <numeric>
 
+#include "base/text.h"
 #include "cluster/map/replica_placement.h"
 #include "server/acl/user.h"
 #include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/http/data_api.h"
-#include "server/process/text.h"
 
 namespace capstan::http {
 namespace {

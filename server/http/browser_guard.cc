@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "resp/glob.h"
-#include "server/process/text.h"
 
 namespace capstan::http {
 namespace {

@@ -2,12 +2,12 @@
 
 #include <absl/strings/escaping.h>
 
+#include "base/text.h"
 #include "server/client/access_control.h"
 #include "server/client/row_room.h"
 #include "server/http/browser_guard.h"
 #include "server/http/idempotency.h"
 #include "server/process/log.h"
-#include "server/process/text.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan::http {

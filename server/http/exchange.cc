@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "formats/protocol/error_table.h"
 #include "resp/writer.h"
 #include "server/http/json_strings.h"
-#include "server/process/error_table.h"
 
 namespace capstan::http {
 namespace {

@@ -8,8 +8,8 @@
 #include <string>
 #include <string_view>
 
-#include "server/json/printer.h"
-#include "server/json/scanner.h"
+#include "formats/json/printer.h"
+#include "formats/json/scanner.h"
 
 namespace capstan::http {
 

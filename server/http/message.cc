@@ -2,7 +2,7 @@
 
 #include <charconv>
 
-#include "server/process/text.h"
+#include "base/text.h"
 
 namespace capstan::http {
 

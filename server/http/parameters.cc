@@ -7,7 +7,7 @@
 #include <cmath>
 #include <set>
 
-#include "server/process/text.h"
+#include "base/text.h"
 
 namespace capstan::http {
 namespace {

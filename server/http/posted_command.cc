@@ -4,9 +4,9 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "server/client/access_control.h"
 #include "server/client/client_host.h"
-#include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/misplaced_level.h"

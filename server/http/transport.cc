@@ -6,11 +6,11 @@
 #include <event2/keyvalq_struct.h>
 #include <sys/socket.h>
 
+#include "base/text.h"
 #include "cluster/net/address.h"
 #include "server/http/exchange.h"
 #include "server/http/stream.h"
 #include "server/process/log.h"
-#include "server/process/text.h"
 
 namespace capstan::http {
 namespace {

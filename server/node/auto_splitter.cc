@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "server/execution/executor.h"
+#include "server/execution/resharding/transfer_driver.h"
 #include "server/execution/transactions/transaction_manager.h"
-#include "server/execution/transfer/transfer_driver.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/membership/membership.h"

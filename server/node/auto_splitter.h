@@ -8,7 +8,7 @@
 #include <optional>
 #include <vector>
 
-#include "server/execution/transfer/step_sender.h"
+#include "server/execution/resharding/step_sender.h"
 
 namespace capstan {
 

@@ -5,7 +5,7 @@
 #include "cluster/membership/map_changes.h"
 #include "server/config/descriptor_limit.h"
 #include "server/execution/executor.h"
-#include "server/execution/transfer/transfer_driver.h"
+#include "server/execution/resharding/transfer_driver.h"
 #include "server/node/auto_splitter.h"
 #include "server/node/load_monitor.h"
 #include "server/node/membership/map_startup.h"

@@ -3,10 +3,10 @@
 #include <algorithm>
 
 #include "resp/reply_items.h"
-#include "server/backup/standby_steps.h"
-#include "server/backup/standby_store.h"
-#include "server/backup/target_commands.h"
 #include "server/execution/executor.h"
+#include "server/feed/standby_steps.h"
+#include "server/feed/standby_store.h"
+#include "server/feed/target_commands.h"
 #include "server/node/memory_survey.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"

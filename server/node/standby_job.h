@@ -1,5 +1,5 @@
 // The operations on all shards of a standby: installing a staged copy, CAPSTAN PROMOTE and CAPSTAN DEMOTE
-// (docs/internals/tools.md, "The standby link"). They run the steps of server/backup/standby_steps.h at the shards'
+// (docs/internals/tools.md, "The standby link"). They run the steps of server/feed/standby_steps.h at the shards'
 // leaders. All progress is stored in the shards, so jobs may overlap, and any node can finish an installation that
 // another began.
 #pragma once
@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "server/backup/format/standby_messages.h"
+#include "formats/feed/standby_messages.h"
 #include "server/client/shard_calls.h"
 
 namespace capstan {

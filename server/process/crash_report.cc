@@ -22,10 +22,10 @@
 #include <system_error>
 
 #include "base/check_reporter.h"
+#include "base/version.h"
 #include "server/process/log.h"
 #include "server/process/running_command.h"
 #include "server/process/signal_stack.h"
-#include "server/process/version.h"
 
 // Null in a build without sanitizers.
 // NOLINTNEXTLINE(bugprone-reserved-identifier,readability-identifier-naming)

@@ -2,10 +2,10 @@
 
 #include <algorithm>
 
+#include "base/text.h"
 #include "server/acl/user.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/process/stopwatch.h"
-#include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"

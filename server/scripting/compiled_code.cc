@@ -1,6 +1,6 @@
 #include "server/scripting/compiled_code.h"
 
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/lua/sandbox.h"
 

@@ -1,8 +1,8 @@
 #include "server/scripting/function_dump.h"
 
-#include "server/rdb/checksum.h"
-#include "server/rdb/input.h"
-#include "server/rdb/output.h"
+#include "formats/rdb/checksum.h"
+#include "formats/rdb/input.h"
+#include "formats/rdb/output.h"
 #include "server/scripting/script_source.h"
 
 namespace capstan::scripting {

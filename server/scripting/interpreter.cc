@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "server/process/error_table.h"
+#include "formats/protocol/error_table.h"
 #include "server/scripting/library_variables.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/reply_conversion.h"

@@ -5,7 +5,7 @@
 #include <string_view>
 
 #include "base/result.h"
-#include "server/eval/resolve_rule.h"
+#include "formats/protocol/resolve_rule.h"
 
 namespace capstan {
 

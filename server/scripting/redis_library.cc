@@ -5,9 +5,9 @@
 #include <cmath>
 #include <ctime>
 
+#include "base/version.h"
 #include "resp/number.h"
 #include "server/process/log.h"
-#include "server/process/version.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/lua/readonly_table.h"
 #include "server/scripting/lua/sandbox.h"

@@ -7,8 +7,8 @@
 #include <span>
 #include <vector>
 
+#include "base/text.h"
 #include "resp/inline.h"
-#include "server/process/text.h"
 #include "server/table/command_info.h"
 
 namespace capstan::scripting {

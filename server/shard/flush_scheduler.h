@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "lmdb-store/keyspace/flush_thread.h"
-#include "server/backup/change_feed.h"
+#include "server/feed/change_feed.h"
 #include "server/shard/background_task.h"
 #include "server/shard/flush_planner.h"
 #include "server/shard/shard_state.h"

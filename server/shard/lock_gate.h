@@ -10,8 +10,8 @@
 #include <string>
 #include <utility>
 
-#include "server/backup/standby_store.h"
 #include "server/eval/transaction_rows.h"
+#include "server/feed/standby_store.h"
 #include "server/shard/bulk/bulk_intents.h"
 #include "server/table/command.h"
 

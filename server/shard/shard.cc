@@ -15,9 +15,9 @@
 #include "server/shard/eviction/evictor.h"
 #include "server/shard/previous_file.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/shard/resharding/transfer_steps.h"
 #include "server/shard/shard_recovery.h"
 #include "server/shard/transactions/participant.h"
-#include "server/shard/transfer/transfer_steps.h"
 
 namespace capstan {
 

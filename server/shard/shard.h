@@ -27,7 +27,7 @@
 #include "cluster/net/outgoing_bytes.h"
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/keyspace/flush_thread.h"
-#include "server/backup/feed_stats.h"
+#include "server/feed/feed_stats.h"
 #include "server/process/platform.h"
 #include "server/replication/shard_status.h"
 #include "server/shard/change_notices.h"

@@ -7,12 +7,12 @@
 #include <thread>
 
 #include "base/clock.h"
+#include "formats/feed/feed_messages.h"
 #include "lmdb-store/io/disk.h"
 #include "lmdb-store/testing/journal_testing.h"
 #include "lmdb-store/testing/store_testing.h"
 #include "resp/writer.h"
-#include "server/backup/format/feed_messages.h"
-#include "server/shard/transfer/transfer_messages.h"
+#include "server/shard/resharding/transfer_messages.h"
 #include "server/table/router.h"
 #include "server/testing/shard_probe.h"
 

@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <array>
 
+#include "base/text.h"
 #include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
-#include "server/process/text.h"
 #include "server/table/command.h"
 #include "server/table/command_info.h"
 #include "server/table/redis_commands.h"

@@ -18,6 +18,7 @@
 #include <vector>
 
 #include "base/command_line.h"
+#include "base/version.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/admin/manual/pages.h"
 #include "server/config/cluster_port.h"
@@ -33,7 +34,6 @@
 #include "server/process/memory_use.h"
 #include "server/process/rejoin.h"
 #include "server/process/socket_group.h"
-#include "server/process/version.h"
 #include "server/startup/redis_files.h"
 #include "server/startup/renamed_commands.h"
 #include "server/startup/sentinel_hint.h"

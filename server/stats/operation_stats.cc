@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
-#include "server/process/error_table.h"
+#include "formats/protocol/error_table.h"
 
 namespace capstan {
 

@@ -4,7 +4,7 @@
 #include <cstdlib>
 
 #include "base/check.h"
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

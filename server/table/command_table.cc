@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "base/check.h"
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/table/call.h"
 #include "server/table/command_families.h"
 #include "server/table/complete_row.h"

@@ -2,8 +2,8 @@
 
 #include <absl/strings/escaping.h>
 
+#include "formats/json/scanner.h"
 #include "server/eval/version_editor.h"
-#include "server/json/scanner.h"
 #include "server/table/call.h"
 #include "server/table/request_guard.h"
 

@@ -5,10 +5,10 @@
 
 #include "base/check.h"
 #include "base/random.h"
+#include "formats/protocol/error_table.h"
 #include "resp/number.h"
 #include "resp/reply_items.h"
 #include "resp/writer.h"
-#include "server/process/error_table.h"
 #include "server/table/request_guard.h"
 
 namespace capstan {

@@ -10,7 +10,7 @@
 #include "base/ids.h"
 #include "cluster/map/slot_table.h"
 #include "resp/output_buffer.h"
-#include "server/eval/request_memory.h"
+#include "server/memory/request_memory.h"
 #include "server/table/command.h"
 
 namespace capstan {

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cstdlib>
 
+#include "base/text.h"
 #include "resp/number.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

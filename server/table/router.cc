@@ -4,7 +4,7 @@
 #include <string>
 
 #include "base/digits.h"
-#include "server/process/text.h"
+#include "base/text.h"
 #include "server/table/gather.h"
 #include "server/table/key_positions.h"
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "server/process/text.h"
+#include "base/text.h"
 
 namespace capstan {
 namespace {

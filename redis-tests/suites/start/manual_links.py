@@ -9,7 +9,8 @@ from testbed.project.manual_links import anchor_of, links, resolves
 
 TOP = pathlib.Path(ROOT)
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "lmdb-store/FORMAT.md"])
-SOURCE_FOLDERS = ("base", "bench", "cluster", "conf", "consensus", "deploy", "lmdb-store", "quorum", "resp", "server")
+SOURCE_FOLDERS = ("base", "bench", "cluster", "conf", "consensus", "deploy", "formats", "lmdb-store", "quorum", "resp",
+                  "server", "simulation", "tools")
 MAX_SOURCE_BYTES = 1 << 20
 MAX_GUIDE_WORDS = 20_000
 

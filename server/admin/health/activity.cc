@@ -6,9 +6,9 @@
 #include <algorithm>
 #include <cmath>
 
+#include "formats/feed/standby_messages.h"
 #include "server/admin/health/facts.h"
-#include "server/backup/format/standby_messages.h"
-#include "server/backup/transfer_state.h"
+#include "server/feed/transfer_state.h"
 
 namespace capstan::health {
 namespace {

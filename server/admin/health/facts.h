@@ -5,12 +5,12 @@
 #include <functional>
 
 #include "cluster/map/cluster_map.h"
+#include "formats/rdb/import_state.h"
 #include "server/admin/topology.h"
 #include "server/admin/transaction_report.h"
-#include "server/backup/feed_control.h"
-#include "server/backup/feed_stats.h"
 #include "server/config/settings.h"
-#include "server/rdb/import_state.h"
+#include "server/feed/feed_control.h"
+#include "server/feed/feed_stats.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan::health {

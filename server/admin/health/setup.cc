@@ -7,13 +7,13 @@
 
 #include <algorithm>
 
+#include "base/version.h"
 #include "cluster/net/address.h"
 #include "server/admin/health/facts.h"
 #include "server/admin/health/problems.h"
 #include "server/config/cluster_port.h"
 #include "server/node/node.h"
 #include "server/process/platform.h"
-#include "server/process/version.h"
 
 namespace capstan::health {
 namespace {

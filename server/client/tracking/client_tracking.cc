@@ -1,9 +1,9 @@
 #include "server/client/tracking/client_tracking.h"
 
+#include "base/text.h"
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
 #include "server/config/memory_plan.h"
-#include "server/process/text.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

@@ -4,13 +4,13 @@
 #include <map>
 #include <numeric>
 
+#include "base/text.h"
+#include "formats/protocol/error_table.h"
 #include "resp/number.h"
 #include "server/commands/data/common/scan_across_shards.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/strings/set_options.h"
 #include "server/execution/transactions/guest_plan.h"
-#include "server/process/error_table.h"
-#include "server/process/text.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/shard/transactions/transaction_mutant.h"

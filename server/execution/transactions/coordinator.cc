@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "server/process/error_table.h"
+#include "formats/protocol/error_table.h"
 #include "server/shard/transactions/transaction_mutant.h"
 #include "server/table/call.h"
 

@@ -1,10 +1,10 @@
 #include "server/execution/transactions/request_program.h"
 
 #include "base/check.h"
-#include "server/execution/task_replies.h"
+#include "formats/protocol/error_table.h"
+#include "server/execution/replies/task_replies.h"
 #include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/run_ids.h"
-#include "server/process/error_table.h"
 #include "server/process/running_command.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"

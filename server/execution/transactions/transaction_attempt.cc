@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "server/execution/forwarding.h"
-#include "server/execution/task_replies.h"
+#include "server/execution/forwarding/forwarding.h"
+#include "server/execution/replies/task_replies.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/lock_gate.h"

@@ -5,7 +5,7 @@
 #include <memory>
 #include <vector>
 
-#include "server/execution/receipt_writer.h"
+#include "server/execution/forwarding/receipt_writer.h"
 #include "server/execution/timeouts.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"

@@ -6,7 +6,7 @@
 
 #include "base/check.h"
 #include "base/shared_bytes.h"
-#include "server/execution/forwarding.h"
+#include "server/execution/forwarding/forwarding.h"
 #include "server/execution/transaction_runner.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/shard_checks.h"

@@ -7,11 +7,11 @@
 #include <set>
 
 #include "server/execution/client_queues.h"
-#include "server/execution/task_replies.h"
+#include "server/execution/replies/task_replies.h"
+#include "server/execution/resharding/slot_gate.h"
 #include "server/execution/transactions/transaction_attempt.h"
 #include "server/execution/transactions/transaction_queue.h"
 #include "server/execution/transactions/transaction_recovery.h"
-#include "server/execution/transfer/slot_gate.h"
 
 namespace capstan {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "server/execution/forwarding.h"
+#include "server/execution/forwarding/forwarding.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

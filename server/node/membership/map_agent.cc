@@ -5,8 +5,8 @@
 
 #include "cluster/net/words.h"
 #include "server/execution/executor.h"
+#include "server/execution/resharding/transfer_driver.h"
 #include "server/execution/shard_set.h"
-#include "server/execution/transfer/transfer_driver.h"
 #include "server/shard/commands/shard_transaction.h"
 
 namespace capstan {

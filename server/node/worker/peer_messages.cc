@@ -2,8 +2,8 @@
 
 #include "cluster/net/words.h"
 #include "server/client/tracking/client_tracking.h"
-#include "server/execution/call_batches.h"
 #include "server/execution/executor.h"
+#include "server/execution/forwarding/call_batches.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/membership/map_agent.h"

@@ -3,9 +3,9 @@
 #include <utility>
 
 #include "base/clock.h"
-#include "server/backup/transfer_state.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/executor.h"
+#include "server/feed/transfer_state.h"
 #include "server/node/worker/shard_options.h"
 #include "server/process/log.h"
 #include "server/shard/eviction/memory_budget.h"

@@ -3,13 +3,13 @@
 #include <algorithm>
 
 #include "cluster/net/address.h"
+#include "formats/json/text.h"
 #include "server/client/client_set.h"
 #include "server/client/row_room.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/config/tls_contexts.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
-#include "server/json/text.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/client_address.h"

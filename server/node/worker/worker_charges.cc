@@ -1,12 +1,12 @@
 #include "server/node/worker/worker_charges.h"
 
 #include "base/shared_bytes.h"
+#include "formats/json/text.h"
 #include "lmdb-store/backend/lmdb_environment.h"
 #include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
-#include "server/json/text.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 #include "server/scripting/lua_resolver.h"

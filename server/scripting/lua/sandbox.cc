@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "resp/growth_watcher.h"
-#include "server/eval/request_memory.h"
+#include "server/memory/request_memory.h"
 #include "server/process/memory_use.h"
 #include "server/scripting/lua/libraries.h"
 #include "server/scripting/lua/lua_values.h"

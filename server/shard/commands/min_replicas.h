@@ -6,8 +6,8 @@
 
 #include <string_view>
 
+#include "formats/protocol/error_table.h"
 #include "server/config/min_replicas_options.h"
-#include "server/process/error_table.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
 

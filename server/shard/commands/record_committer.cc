@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
-#include "server/backup/format/group_mark.h"
-#include "server/backup/transfer_state.h"
+#include "formats/feed/group_mark.h"
+#include "server/feed/transfer_state.h"
 #include "server/shard/commands/flush_claim.h"
 #include "server/shard/replica/replica_view.h"
 #include "server/table/run_command.h"

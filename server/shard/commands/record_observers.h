@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <vector>
 
-#include "server/backup/change_feed.h"
+#include "server/feed/change_feed.h"
 #include "server/shard/commands/record_observer.h"
 
 namespace capstan {

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "server/process/error_table.h"
+#include "formats/protocol/error_table.h"
 #include "server/table/run_command.h"
 
 namespace capstan {

@@ -6,8 +6,8 @@
 #include <optional>
 #include <string>
 
+#include "formats/protocol/error_table.h"
 #include "server/commands/data/dump/import_marks.h"
-#include "server/process/error_table.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/commands/remembered_replies.h"

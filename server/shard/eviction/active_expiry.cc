@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/wall_clock_control.h"
-#include "server/rdb/postponed_ttl.h"
+#include "formats/rdb/postponed_ttl.h"
 #include "server/shard/replica/replica_view.h"
 
 namespace capstan {

@@ -1,6 +1,6 @@
 #include "server/shard/quorums/fallback_notice.h"
 
-#include "server/backup/standby_store.h"
+#include "server/feed/standby_store.h"
 #include "server/process/log.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/shard.h"

@@ -4,7 +4,7 @@
 #include <set>
 
 #include "base/background_free.h"
-#include "server/commands/data/streams/stream_layout.h"
+#include "formats/streams/stream_layout.h"
 #include "server/shard/transactions/exported_result.h"
 #include "server/table/call.h"
 #include "server/table/key_positions.h"

@@ -110,7 +110,7 @@ struct BranchRequest {
   // On a single node the reply waits for the journal's sync.
   bool durable = false;
 
-  // Not sent. For the record of kDecide at the home shard (execution/receipts.h).
+  // Not sent. For the record of kDecide at the home shard (execution/forwarding/receipts.h).
   std::string receipts = {};
 
   // --- not sent: the participant's notes between attempts

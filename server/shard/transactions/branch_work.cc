@@ -6,8 +6,8 @@
 #include <cstdlib>
 
 #include "base/check.h"
+#include "formats/protocol/error_table.h"
 #include "server/eval/bulk_writer.h"
-#include "server/process/error_table.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/transactions/branch_commands.h"

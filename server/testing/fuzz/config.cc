@@ -4,9 +4,9 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/text.h"
 #include "base/text_file.h"
 #include "server/config/config_text.h"
-#include "server/process/text.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

@@ -2,11 +2,11 @@
 // their values. A document that is refused stands for damaged text, which must be safe to read.
 #include <set>
 
-#include "server/json/editor.h"
-#include "server/json/element_reader.h"
-#include "server/json/parser.h"
-#include "server/json/selection.h"
-#include "server/json/text.h"
+#include "formats/json/editor.h"
+#include "formats/json/element_reader.h"
+#include "formats/json/parser.h"
+#include "formats/json/selection.h"
+#include "formats/json/text.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

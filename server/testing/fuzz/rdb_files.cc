@@ -1,7 +1,7 @@
 // Input: an RDB file. The reader must report the same content or error, whether the file comes whole or byte by byte.
-#include "server/rdb/output.h"
-#include "server/rdb/packed.h"
-#include "server/rdb/reader.h"
+#include "formats/rdb/output.h"
+#include "formats/rdb/packed.h"
+#include "formats/rdb/reader.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {

@@ -1,8 +1,8 @@
 #include "server/commands/data/bitmaps/bitfield.h"
 
+#include "base/text.h"
 #include "resp/number.h"
 #include "server/commands/data/bitmaps/bits.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

@@ -1,6 +1,6 @@
 #include "server/commands/data/bloom/chunks.h"
 
-#include "server/rdb/checksum.h"
+#include "formats/rdb/checksum.h"
 
 namespace capstan::bloom {
 namespace {

@@ -4,7 +4,7 @@
 // chunk, where their counts cover all the bits that were dumped.
 #pragma once
 
-#include "server/commands/data/bloom/chunk_format.h"
+#include "formats/bloom/chunk_format.h"
 #include "server/commands/data/bloom/filter.h"
 
 namespace capstan::bloom {

@@ -7,7 +7,7 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/inlined_vector.h>
 
-#include "server/commands/data/bloom/filter_layout.h"
+#include "formats/bloom/filter_layout.h"
 #include "server/eval/evaluation.h"
 
 namespace capstan::bloom {

@@ -1,7 +1,7 @@
 #include "server/commands/data/bloom/filter_options.h"
 
+#include "base/text.h"
 #include "resp/number.h"
-#include "server/process/text.h"
 
 namespace capstan::bloom {
 namespace {

@@ -4,7 +4,7 @@
 #include <span>
 #include <string_view>
 
-#include "server/commands/data/bloom/layer.h"
+#include "formats/bloom/layer.h"
 
 namespace capstan::bloom {
 

@@ -6,8 +6,8 @@
 #include <optional>
 #include <string_view>
 
+#include "base/text.h"
 #include "resp/number.h"
-#include "server/process/text.h"
 #include "server/table/call.h"
 
 namespace capstan {

@@ -3,8 +3,8 @@
 #include <limits>
 #include <string>
 
+#include "base/text.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

@@ -1,9 +1,9 @@
 #include "server/commands/data/common/scan_options.h"
 
 #include "base/digits.h"
+#include "base/text.h"
 #include "resp/glob.h"
 #include "resp/number.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

@@ -1,4 +1,6 @@
 // DUMP and RESTORE, and the RDB.* commands that SYNC, MIGRATE and capstan-admin import run on shards.
+#include "formats/rdb/checksum.h"
+#include "formats/rdb/output.h"
 #include "lmdb-store/keyspace/read_ahead.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/scan_options.h"
@@ -11,8 +13,6 @@
 #include "server/commands/data/lists/list_ends.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/process/log.h"
-#include "server/rdb/checksum.h"
-#include "server/rdb/output.h"
 #include "server/table/new_data.h"
 
 namespace capstan {

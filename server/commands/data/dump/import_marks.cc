@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
+#include "formats/rdb/import_state.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/dump/cut_over_notes.h"
-#include "server/rdb/import_state.h"
 
 namespace capstan {
 namespace {

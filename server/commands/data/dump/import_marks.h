@@ -4,7 +4,7 @@
 // target at the same time.
 #pragma once
 
-#include "server/rdb/import_state.h"
+#include "formats/rdb/import_state.h"
 #include "server/table/call.h"
 
 namespace capstan {

@@ -1,6 +1,6 @@
 #include "server/commands/data/dump/restored_value.h"
 
-#include "server/rdb/checksum.h"
+#include "formats/rdb/checksum.h"
 
 namespace capstan {
 namespace {

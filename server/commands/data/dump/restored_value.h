@@ -1,10 +1,10 @@
 // Checks a RESTORE payload and decodes it to elements, a part at a time.
 #pragma once
 
+#include "formats/json/element_reader.h"
+#include "formats/rdb/element_check.h"
+#include "formats/rdb/reader.h"
 #include "server/commands/data/streams/stream_builder.h"
-#include "server/json/element_reader.h"
-#include "server/rdb/element_check.h"
-#include "server/rdb/reader.h"
 #include "server/table/command.h"
 
 namespace capstan {

@@ -2,11 +2,11 @@
 
 #include <map>
 
+#include "formats/json/elements.h"
+#include "formats/json/text.h"
+#include "formats/rdb/output.h"
+#include "formats/rdb/packed.h"
 #include "server/commands/data/streams/idempotency_records.h"
-#include "server/json/elements.h"
-#include "server/json/text.h"
-#include "server/rdb/output.h"
-#include "server/rdb/packed.h"
 
 namespace capstan {
 namespace {

@@ -1,8 +1,8 @@
 // Serializes a key's value in RDB format, whole or in pieces.
 #pragma once
 
+#include "formats/rdb/steps.h"
 #include "server/eval/evaluation.h"
-#include "server/rdb/steps.h"
 
 namespace capstan {
 

@@ -3,10 +3,10 @@
 #include <string>
 #include <utility>
 
+#include "formats/rdb/format.h"
+#include "formats/rdb/import_state.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/strings/set_options.h"
-#include "server/rdb/format.h"
-#include "server/rdb/import_state.h"
 
 namespace capstan {
 namespace {

@@ -4,10 +4,10 @@
 #include <absl/container/flat_hash_set.h>
 #include <absl/container/inlined_vector.h>
 
+#include "formats/rdb/postponed_ttl.h"
 #include "server/commands/data/common/collection.h"
 #include "server/commands/data/hashes/field_arguments.h"
 #include "server/eval/bulk_format.h"
-#include "server/rdb/postponed_ttl.h"
 #include "server/table/new_data.h"
 
 namespace capstan {

@@ -5,7 +5,7 @@
 
 #include "base/random.h"
 #include "base/random_testing.h"
-#include "server/json/elements.h"
+#include "formats/json/elements.h"
 #include "server/testing/test_replica.h"
 
 namespace capstan {

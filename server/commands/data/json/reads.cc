@@ -3,12 +3,12 @@
 #include <algorithm>
 #include <set>
 
+#include "base/text.h"
+#include "formats/json/comparison.h"
+#include "formats/json/text.h"
 #include "server/commands/data/json/debug.h"
 #include "server/commands/data/json/stored_document.h"
 #include "server/commands/data/json/value_reply.h"
-#include "server/json/comparison.h"
-#include "server/json/text.h"
-#include "server/process/text.h"
 
 namespace capstan::json {
 namespace {

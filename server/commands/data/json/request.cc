@@ -1,7 +1,7 @@
 #include "server/commands/data/json/request.h"
 
 #include "base/number_text.h"
-#include "server/json/parser.h"
+#include "formats/json/parser.h"
 
 namespace capstan::json {
 

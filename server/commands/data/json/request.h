@@ -6,8 +6,8 @@
 #include <string>
 #include <string_view>
 
-#include "server/json/parser.h"
-#include "server/json/path.h"
+#include "formats/json/parser.h"
+#include "formats/json/path.h"
 #include "server/table/call.h"
 
 namespace capstan::json {

@@ -4,9 +4,9 @@
 
 #include <string_view>
 
+#include "formats/json/editor.h"
+#include "formats/json/selection.h"
 #include "server/commands/data/json/request.h"
-#include "server/json/editor.h"
-#include "server/json/selection.h"
 
 namespace capstan::json {
 

@@ -3,11 +3,11 @@
 #include <algorithm>
 #include <cmath>
 
+#include "formats/json/numbers.h"
+#include "formats/json/text.h"
 #include "server/commands/data/json/request.h"
 #include "server/commands/data/json/stored_document.h"
 #include "server/commands/data/json/value_reply.h"
-#include "server/json/numbers.h"
-#include "server/json/text.h"
 
 namespace capstan::json {
 namespace {

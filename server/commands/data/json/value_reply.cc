@@ -1,7 +1,7 @@
 #include "server/commands/data/json/value_reply.h"
 
-#include "server/json/text.h"
-#include "server/process/text.h"
+#include "base/text.h"
+#include "formats/json/text.h"
 
 namespace capstan::json {
 namespace {

@@ -1,9 +1,9 @@
 // JSON values as RESP values instead of text: JSON.RESP, and the option FORMAT.
 #pragma once
 
+#include "formats/json/document.h"
+#include "formats/json/printer.h"
 #include "server/commands/data/json/request.h"
-#include "server/json/document.h"
-#include "server/json/printer.h"
 
 namespace capstan::json {
 

@@ -2,11 +2,11 @@
 #include <list>
 #include <map>
 
+#include "base/text.h"
+#include "formats/json/numbers.h"
+#include "formats/json/text.h"
 #include "server/commands/data/json/debug.h"
 #include "server/commands/data/json/stored_document.h"
-#include "server/json/numbers.h"
-#include "server/json/text.h"
-#include "server/process/text.h"
 
 namespace capstan::json {
 namespace {

@@ -1,7 +1,7 @@
 #include "server/commands/data/keys/expire_options.h"
 
+#include "base/text.h"
 #include "quorum/model/record.h"
-#include "server/process/text.h"
 
 namespace capstan {
 

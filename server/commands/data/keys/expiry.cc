@@ -2,10 +2,10 @@
 #include <algorithm>
 #include <string>
 
+#include "formats/rdb/postponed_ttl.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/expiry_time.h"
 #include "server/commands/data/keys/expire_options.h"
-#include "server/rdb/postponed_ttl.h"
 
 namespace capstan {
 namespace {

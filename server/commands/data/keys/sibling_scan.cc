@@ -3,9 +3,9 @@
 #include <algorithm>
 #include <set>
 
+#include "formats/json/elements.h"
 #include "quorum/model/json_elements.h"
 #include "server/commands/data/common/slicing.h"
-#include "server/json/elements.h"
 #include "server/table/call.h"
 
 namespace capstan {

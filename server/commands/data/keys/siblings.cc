@@ -4,16 +4,16 @@
 #include <map>
 #include <set>
 
+#include "formats/json/text.h"
+#include "formats/streams/stream_layout.h"
 #include "quorum/model/json_elements.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/keys/sibling_context.h"
 #include "server/commands/data/keys/sibling_scan.h"
 #include "server/commands/data/sorted_sets/sorted_set.h"
-#include "server/commands/data/streams/stream_layout.h"
 #include "server/eval/state_elements.h"
 #include "server/eval/version_editor.h"
-#include "server/json/text.h"
 #include "server/table/new_data.h"
 
 namespace capstan {

@@ -1,5 +1,5 @@
 // Commands that take elements out of lists and sorted sets, and wait where there are none
-// (server/execution/blocking_queue.h).
+// (server/execution/blocking/blocking_queue.h).
 #include <algorithm>
 #include <cmath>
 #include <memory>

@@ -10,8 +10,8 @@
 //   kProducersByEntry    newest ID, producer       counts and lists the producers that have records left
 #pragma once
 
+#include "formats/rdb/stream_state.h"
 #include "server/commands/data/streams/consumer_group.h"
-#include "server/rdb/stream_state.h"
 
 namespace capstan {
 

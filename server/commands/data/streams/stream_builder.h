@@ -6,8 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "formats/rdb/reader.h"
 #include "server/commands/data/streams/idempotency_records.h"
-#include "server/rdb/reader.h"
 
 namespace capstan {
 

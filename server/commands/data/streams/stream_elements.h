@@ -4,8 +4,8 @@
 
 #include <absl/container/inlined_vector.h>
 
+#include "formats/streams/stream_layout.h"
 #include "server/commands/data/common/sliced_run.h"
-#include "server/commands/data/streams/stream_layout.h"
 
 namespace capstan {
 

@@ -1,4 +1,4 @@
-// XREAD and XREADGROUP, which may wait for entries (server/execution/blocking_queue.h).
+// XREAD and XREADGROUP, which may wait for entries (server/execution/blocking/blocking_queue.h).
 #include "server/commands/data/streams/awaited_claim.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/streams/stream_reply.h"

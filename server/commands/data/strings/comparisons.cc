@@ -4,9 +4,9 @@
 #include <algorithm>
 
 #include "base/hash.h"
+#include "base/text.h"
 #include "server/commands/data/common/string_reply.h"
 #include "server/commands/data/common/version_text.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

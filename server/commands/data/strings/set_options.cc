@@ -1,7 +1,7 @@
 #include "server/commands/data/strings/set_options.h"
 
+#include "base/text.h"
 #include "resp/number.h"
-#include "server/process/text.h"
 #include "server/table/call.h"
 
 namespace capstan {

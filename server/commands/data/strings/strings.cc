@@ -2,13 +2,13 @@
 #include <algorithm>
 #include <array>
 
+#include "base/text.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/expiry_time.h"
 #include "server/commands/data/common/string_reply.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/strings/comparisons.h"
 #include "server/commands/data/strings/set_options.h"
-#include "server/process/text.h"
 
 namespace capstan {
 namespace {

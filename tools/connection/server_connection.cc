@@ -1,0 +1,115 @@
+#include "tools/connection/server_connection.h"
+
+#include <sstream>
+
+#include "base/ids.h"
+
+namespace capstan::tools {
+namespace {
+
+Json reply_to_json(const resp::Reply& reply, int depth = 0) {
+  constexpr int kMaxDepth = 16;
+  if (depth > kMaxDepth) throw ConnectionError("a reply is nested too deeply");
+  if (reply.is_null) return nullptr;
+  if (reply.type == ':') return std::stoll(std::string(reply.text));
+  if (reply.type != '*') return std::string(reply.text);
+  Json elements = Json::array();
+  for (const resp::Reply& item : resp::array_items(reply)) elements.push_back(reply_to_json(item, depth + 1));
+  return elements;
+}
+
+}  // namespace
+
+ServerConnection::ServerConnection(const ConnectionOptions& options) : socket_(options) {
+  if (!options.user.empty()) {
+    call({"AUTH", options.user, options.password});
+  } else if (!options.password.empty()) {
+    call({"AUTH", options.password});
+  }
+}
+
+Json ServerConnection::call(const std::vector<std::string>& command) { return std::move(call_together({command})[0]); }
+
+std::optional<Json> ServerConnection::try_call(const std::vector<std::string>& command) try {
+  return call(command);
+} catch (const ReplyError& error) {
+  if (!error.is_denial() && !error.is(ErrorKind::kUnsupported)) throw;
+  return std::nullopt;
+}
+
+std::vector<Json> ServerConnection::call_together(const std::vector<std::vector<std::string>>& commands) {
+  std::string requests;
+  for (const std::vector<std::string>& command : commands) {
+    append_array_header(requests, command.size());
+    for (const std::string& argument : command) append_bulk(requests, argument);
+  }
+  socket_.send(requests);
+  std::vector<Json> replies;
+  std::optional<std::string> error;
+  while (replies.size() < commands.size()) {
+    const resp::Reply reply = socket_.read_reply();
+    if (reply.is_error() && !error) error = reply.text;
+    replies.push_back(reply_to_json(reply));
+  }
+  if (!error) return replies;
+  // Source and target have separate credentials.
+  const bool names_server = kind_of_error(*error) == ErrorKind::kUnauthenticated;
+  throw ReplyError(names_server ? *error + " (" + socket_.address() + ")" : *error);
+}
+
+Json ServerConnection::call_for_rows(const std::vector<std::string>& command) {
+  Json rows = call(command);
+  for (Json& row : rows) row = to_object(row);
+  return rows;
+}
+
+std::map<std::string, std::string> ServerConnection::info(const std::string& section) {
+  std::map<std::string, std::string> fields;
+  std::istringstream lines(call({"INFO", section}).get<std::string>());
+  for (std::string line; std::getline(lines >> std::ws, line, '\r');) {
+    if (const size_t colon = line.find(':'); colon != std::string::npos) {
+      fields[line.substr(0, colon)] = line.substr(colon + 1);
+    }
+  }
+  return fields;
+}
+
+std::optional<std::string> ServerConnection::config(const std::string& directive) {
+  const Json pair = call({"CONFIG", "GET", directive});
+  return pair.empty() ? std::nullopt : std::optional(pair.at(1).get<std::string>());
+}
+
+uint64_t ServerConnection::count_keys() {
+  uint64_t keys = 0;
+  for (int database = kUserDatabases - 1; database >= 0; --database) {  // ends in database 0
+    call({"SELECT", std::to_string(database)});
+    keys += call({"DBSIZE"}).get<uint64_t>();
+  }
+  return keys;
+}
+
+uint64_t ServerConnection::count_stored_keys() {
+  uint64_t keys = 0;
+  for (const auto& [database, counts] : info("keyspace")) keys += std::stoull(counts.substr(counts.find('=') + 1));
+  return keys;
+}
+
+std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>& info) {
+  constexpr std::string_view kOffset = ",offset=";
+  std::vector<int64_t> offsets;
+  for (const auto& [name, line] : info) {
+    const size_t at = name.starts_with("slave") ? line.find(kOffset) : std::string::npos;
+    if (at == std::string::npos || line.find(kToolReplica) != std::string::npos) continue;
+    const bool is_online = line.find(",state=online,") != std::string::npos;
+    offsets.push_back(is_online ? std::stoll(line.substr(at + kOffset.size())) : -1);
+  }
+  return offsets;
+}
+
+Json to_object(const Json& pairs) {
+  Json object = Json::object();
+  for (size_t i = 0; i + 1 < pairs.size(); i += 2) object[pairs.at(i).get<std::string>()] = pairs.at(i + 1);
+  return object;
+}
+
+}  // namespace capstan::tools
