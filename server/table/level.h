@@ -1,5 +1,5 @@
 // Consistency levels as clients name them: the grammar of CONSISTENCY's prefix, its trailing form and the `consistency`
-// directive (docs: interface, "Choosing the level"), and which one counts for a command. Pure.
+// directive (docs/reference/consistency.md, "Setting the level"), and which one counts for a command. Pure.
 #pragma once
 
 #include <cstdint>
