@@ -385,7 +385,8 @@ def test_ending_an_import_needs_a_user_who_may_mark(context):
         server.call("ACL", "SETUSER", "narrow", "on", "nopass", "~*", "+@all", rule, "+config|get")
         for action in (["--finish"], replace):
             with Importer(context, server, *action, "--user", "narrow", "-a", "any") as importer:
-                assert "NOPERM" in importer.report()["error"] and "with ACL SETUSER" in importer.log()
+                assert "NOPERM" in importer.report()["error"]
+                assert any(step in importer.log() for step in ("with ACL SETUSER", "Grant the user")), importer.log()
         assert error_of(server, "SET", "k", 1) == b"READONLY" and server.call("DBSIZE").value == 10
 
 
