@@ -125,7 +125,8 @@ def test_restore_and_standby_into_a_cluster_with_data(context):
 
     with FaultyRelay(target) as relay:
         restore = ["restore", "--from", backups, "--to", address(relay)]
-        assert_guard_holds(context, [relay], lambda: attempt(context, *restore, timeout_s=1), "holds data", target)
+        assert_guard_holds(context, [relay], lambda: attempt(context, *restore, timeout_s=1), "holds data", target,
+                           is_quick=False)
         relay.questions.clear()
         assert_guard_holds(context, [relay], link, "holds data", target)
 
