@@ -221,6 +221,8 @@ class Group {
   PeerId transferring_to() const { return transfer_to_; }
   // A handover is under way, and a majority has all entries but has not synced them yet.
   bool handover_awaits_syncs() const;
+  // How long this attempt has waited for them, or 0.
+  Time handover_sync_wait() const { return handover_awaits_syncs() ? now_ - transfer_since_ : 0; }
   // An election takes two round trips, and a lost segment delays it by about two more.
   Time election_timeout_min() const { return options_.election_timeout_min + 4 * round_trip_; }
   Time election_timeout_max() const { return options_.election_timeout_max + 8 * round_trip_; }

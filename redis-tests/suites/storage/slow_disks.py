@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import signal
 
 from testbed.cluster import DEADLINE_S, fields, local
 from testbed.harness import info, wait_for
@@ -111,6 +112,25 @@ def test_an_election_waits_for_a_slow_vote(context):
     cluster.leader.kill()
     assert fast.call("GET", "counter").plain() == b"0"
     expect_increments(fast, 1)
+
+
+def test_nodes_that_stop_together_do_not_prolong_their_handovers(context):
+    """Both lead a shard and refuse the other's, so they try again and again. Each attempt waits for just one sync."""
+    cluster = SlowCluster(context, {"shards": 3})
+    nodes = (cluster.followers[0], cluster.leader)
+    cluster.followers[1].kill()
+
+    def both_lead():
+        for shard in range(3):
+            nodes[0].call("CAPSTAN", "TRANSFER", shard, nodes[shard % 2].name)
+        leaders = [row["leader"] for row in map(fields, nodes[0].call("CAPSTAN", "SHARDS").plain())]
+        return leaders == [nodes[shard % 2].name for shard in range(3)]
+
+    wait_for(both_lead, "both nodes lead", DEADLINE_S, 0.05)
+    cluster.slow_down(30)
+    for node in nodes:
+        node.process.send_signal(signal.SIGTERM)
+    assert [node.wait_exit(20) for node in nodes] == [0, 0]
 
 
 def test_a_shutdown_of_a_leader_is_only_a_pause(context):

@@ -7,15 +7,14 @@
 namespace capstan {
 
 bool ShutdownBarrier::advance() {
-  const int64_t now_ms = host_.turn.monotonic_now_ms();
   const bool is_first = !began_ms_;
-  if (is_first) began_ms_ = now_ms;
+  if (is_first) began_ms_ = host_.turn.monotonic_now_ms();
   bool leads = false;
   for (const auto& shard : shards_) {
     const ShardId id = shard->id();
     sync_ms_ = std::max(sync_ms_, shard->journal().last_sync_ns() / consensus::kMillisecond);
     if (shards_.leads(id)) {
-      if (shard->replica().raft().handover_awaits_syncs()) sync_ms_ = std::max(sync_ms_, now_ms - *began_ms_);
+      sync_ms_ = std::max(sync_ms_, shard->replica().raft().handover_sync_wait() / consensus::kMillisecond);
       led_.insert(id);
       leads = true;
     } else if (led_.erase(id) != 0) {

@@ -39,7 +39,7 @@ class ShutdownBarrier {
   const ShardSet& shards_;
   Forwarder& forwarder_;
   std::optional<int64_t> began_ms_;
-  int64_t sync_ms_ = 0;  // the longest sync of this worker, or wait of a handover for the replicas' syncs
+  int64_t sync_ms_ = 0;  // the longest sync of this worker, or wait of one handover for the replicas' syncs
   std::set<ShardId> led_;
   std::set<std::pair<unsigned, ShardId>> asked_;
 };
