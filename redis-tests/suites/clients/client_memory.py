@@ -113,6 +113,7 @@ def test_a_client_that_the_server_holds_up_is_not_stalled(context):
 
 def test_the_sum_is_bounded_by_default(context):
     """The server reads its limit at the start, so the test can lift it before the kernel would kill the server."""
+    context.require_deep()
     context.require_capstan()
     with contextlib.closing(MemoryLimit(128 * MB)) as limit:
         if not limit.group:

@@ -132,6 +132,7 @@ def test_a_cut(context):
 
 def test_a_pause_of_all_nodes_drops_no_client(context):
     """The pause outlasts the checks that it would take to mark a node as down."""
+    context.require_deep()
     balancer = Balancer(context)
     clients = [client for level in balancer.ports for client in balancer.client_of_each_node(level).values()]
     for node in balancer.cluster.nodes:

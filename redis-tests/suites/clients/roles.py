@@ -314,6 +314,7 @@ def test_the_first_slot_map_after_a_start_is_whole(context):
 
 def test_kills_a_freeze_and_a_handover(context):
     """The three systems take each step together, so that their waits overlap."""
+    context.require_deep()
     context.require_capstan()
     capstan, cluster, sentinel = systems = Capstan(context), RedisCluster(context), RedisSentinel(context)
     compare(STEADY, *systems)

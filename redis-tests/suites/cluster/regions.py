@@ -116,6 +116,7 @@ def test_the_example_file_loses_its_voters(context):
 
 
 def test_two_machines(context):
+    context.require_deep()
     layout = Layout(context, TWO_MACHINES)
     east, west = layout.cluster.nodes
     cut_and_lose(context, layout, [west], [east], WEAK)

@@ -145,6 +145,7 @@ def leave_free(node, megabytes):
 
 
 def test_a_last_copy_without_room_is_overwritten_if_two_other_sites_have_copies(context):
+    context.require_deep()
     sites = Sites(context, 2, 1, zones=["east", "north", "west"])
     (west,) = sites.west
     with small_disks(west, megabytes=128):

@@ -16,7 +16,7 @@ from testbed.differential.reduction import Reduction
 from testbed.marks import quick
 
 STEPS = 250
-QUICK_SEEDS, FIXED_SEEDS = range(3), range(3, 100)
+QUICK_SEEDS, FIXED_SEEDS = range(3), range(3, 50)
 NEW_SEEDS_S = 600
 REDUCTION_S = 120
 

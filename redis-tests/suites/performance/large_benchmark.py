@@ -94,6 +94,7 @@ def test_the_loads_on_collections(context):
 
 
 def test_all_steps_and_an_interruption(context):
+    context.require_deep()
     context.require_capstan()
     with scratch_folder() as folder:
         text = run_until_last_step(context, folder, STEPS)

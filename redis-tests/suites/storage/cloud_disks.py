@@ -116,6 +116,7 @@ def test_a_split_erases_at_the_pace_of_a_follower_with_a_slow_disk(context):
 
 
 def test_a_short_soak_makes_every_check(context):
+    context.require_deep()
     host_or_skip(context)
     with scratch_folder() as folder:
         status, said = soak(context, "--large", "--keys", "5000", "--minutes", "0.05", "--rate", "50",

@@ -116,10 +116,12 @@ def test_new_keys_leave_room_to_delete(context):
 
 
 def test_new_keys_with_a_time_to_live_leave_room_to_delete(context):
+    context.require_deep()
     new_keys_leave_room_to_delete(context, 1, ("EX", 10_000))
 
 
 def test_new_keys_leave_room_to_delete_in_a_cluster(context):
+    context.require_deep()
     new_keys_leave_room_to_delete(context, 3)
 
 
