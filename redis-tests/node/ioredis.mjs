@@ -1,16 +1,17 @@
-// ioredis against the server on the port given.
+// usage: ioredis.mjs PORT PROTOCOL. ioredis 6 speaks protocol 3 by default, and earlier releases speak only 2.
 import assert from 'node:assert/strict';
 import { Redis } from 'ioredis';
 import { restartOfServer, step, until } from './steps.mjs';
 
-const port = Number(process.argv[2]);
-const redis = new Redis(port, '127.0.0.1', { connectionName: 'ioredis-test', maxRetriesPerRequest: null });
+const [port, protocol] = process.argv.slice(2).map(Number);
+const redis = new Redis(port, '127.0.0.1', { protocol, connectionName: 'ioredis-test', maxRetriesPerRequest: null });
 redis.on('error', () => {}); // a connection that is refused during the restart
 
 await step('connect', async () => {
   await redis.flushall();
   assert.equal(await redis.ping(), 'PONG');
   assert.equal(await redis.client('GETNAME'), 'ioredis-test');
+  assert.match(await redis.client('INFO'), new RegExp(` resp=${protocol}\\b`));
 });
 
 await step('strings', async () => {
@@ -41,7 +42,7 @@ await step('pipeline', async () => {
 await step('multi', async () => {
   assert.deepEqual(await redis.multi().set('m', 1).incr('m').get('m').exec(), [[null, 'OK'], [null, 2], [null, '2']]);
   await redis.watch('m');
-  const other = new Redis(port);
+  const other = redis.duplicate();
   await other.set('m', 100);
   assert.equal(await redis.multi().incr('m').exec(), null);
   await other.quit();
@@ -54,7 +55,7 @@ await step('scan stream', async () => {
 });
 
 await step('auto-pipelining', async () => {
-  const automatic = new Redis(port, { enableAutoPipelining: true });
+  const automatic = redis.duplicate({ enableAutoPipelining: true });
   const values = await Promise.all(Array.from({ length: 500 }, (_, i) => automatic.get(`p:${i}`)));
   assert.deepEqual(values, Array.from({ length: 500 }, (_, i) => String(i)));
   await automatic.quit();

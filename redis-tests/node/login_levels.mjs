@@ -16,9 +16,9 @@ async function report(client, call) {
   await client.quit();
 }
 
-const ioredis = new Redis(url);
-await report(ioredis, (words) => ioredis.call(...words));
-for (const RESP of [2, 3]) {
-  const client = await createClient({ url, RESP }).connect();
+for (const protocol of [2, 3]) {
+  const ioredis = new Redis(url, { protocol });
+  await report(ioredis, (words) => ioredis.call(...words));
+  const client = await createClient({ url, RESP: protocol }).connect();
   await report(client, (words) => client.sendCommand(words));
 }

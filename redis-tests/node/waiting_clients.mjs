@@ -6,8 +6,8 @@ import { createClient } from 'redis';
 const event = (emitter, name) => new Promise((resolve) => emitter.once(name, resolve));
 const turnedAway = [];
 
-async function useIoredis(url) {
-  const client = new Redis(url, { maxLoadingRetryTime: 200 });
+async function useIoredis(url, protocol) {
+  const client = new Redis(url, { protocol, maxLoadingRetryTime: 200 });
   const loading = new Promise((resolve) => {
     client.on('connect', () => client.stream.on('data', (data) => data.includes('loading:1') && resolve()));
   });
@@ -26,6 +26,8 @@ async function useNodeRedis(url, RESP) {
   client.destroy();
 }
 
-const uses = process.argv.slice(2).flatMap((url) => [useIoredis(url), useNodeRedis(url, 2), useNodeRedis(url, 3)]);
+const uses = process.argv
+  .slice(2)
+  .flatMap((url) => [2, 3].flatMap((protocol) => [useIoredis(url, protocol), useNodeRedis(url, protocol)]));
 Promise.all(turnedAway).then(() => console.log('waiting'));
 await Promise.all(uses);

@@ -56,7 +56,7 @@ def test_node_redis_and_ioredis_wait_for_a_place(context):
                     assert b"\nloading:0" in stack.enter_context(server.connect()).call("INFO").value
             assert run(holder, "GET served") is None
             assert not server.call("CONFIG", "SET", "maxclients", 100).is_error
-        assert clients.returncode == 0 and run(holder, "GET served") == b"9"
+        assert clients.returncode == 0 and run(holder, "GET served") == b"12"
 
 
 def test_an_administrator_ends_a_leak(context):

@@ -380,10 +380,10 @@ def test_redis_py_monitor(context):
 # -- Node ------------------------------------------------------------------------------------------------------------
 
 
-def run_node(context, script, restarts):
+def run_node(context, script, *arguments, restarts):
     install_node_packages()
     server = context.server({"appendonly": "yes"} if context.is_redis else {})
-    command = ["node", os.path.join(NODE, script), str(server.port)]
+    command = ["node", os.path.join(NODE, script), str(server.port), *arguments]
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     output = []
     try:
@@ -402,7 +402,8 @@ def run_node(context, script, restarts):
 
 
 def test_ioredis(context):
-    run_node(context, "ioredis.mjs", restarts=1)
+    for protocol in "23":
+        run_node(context, "ioredis.mjs", protocol, restarts=1)
 
 
 def test_node_redis_client_side_cache(context):

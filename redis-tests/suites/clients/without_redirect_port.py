@@ -89,10 +89,14 @@ def test_only_the_readonly_of_an_application_weakens_reads(context):
     def named(library):
         return ("CLIENT", "SETINFO", "LIB-NAME", library)
 
-    node, readonly, ping = shared["cluster"].nodes[0], ("READONLY",), ("PING",)
+    node, readonly, ping, ready_check = shared["cluster"].nodes[0], ("READONLY",), ("PING",), ("info",)
     handshakes = {
         "redis-rs": ([named("redis-rs"), readonly], "strong"),
         "Redisson": ([readonly, ping], "strong"),
+        "ioredis 5": ([ready_check, readonly], "strong"),
+        "ioredis 6": ([("HELLO", 3), readonly, named("ioredis"), ready_check], "strong"),
+        "ioredis 6 with disableClientInfo": ([("HELLO", 3), readonly, ready_check], "strong"),
+        "ioredis 6 without enableReadyCheck": ([("HELLO", 3), readonly, named("ioredis")], "strong"),
         "an application": ([readonly], "local"),
         "an application that pings later": ([readonly, ("EXISTS", "k"), ping], "local"),
         "an application with a library": ([named("redis-py"), readonly, ping], "local"),

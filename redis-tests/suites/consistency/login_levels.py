@@ -171,7 +171,7 @@ def test_a_url_chooses_the_level_across_reconnects(context):
     node = shared["cluster"]["n1"]
     url = f"redis://views:secret@{node.host}:{node.port}"
     with runs_at(node, "local", "incr"):
-        assert output("node", os.path.join(NODE, "login_levels.mjs"), url, timeout=60).split() == ["local"] * 6
+        assert output("node", os.path.join(NODE, "login_levels.mjs"), url, timeout=60).split() == ["local"] * 8
     with redis.Redis.from_url(url) as client, runs_at(node, "local", "incrby"):
         for _ in range(2):
             client.incr("views")
