@@ -1,14 +1,15 @@
 # Each top-level folder is a library, and its subfolders are its compile batches. docs/internals/architecture.md says
 # which folder may include which, and `./capstan tidy` checks that.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 file(STRINGS base/version.h version REGEX kCapstanVersion)
 string(REGEX MATCH "[0-9]+[.][0-9]+[.][0-9]+" version "${version}")
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS base/version.h)
 project(capstan VERSION ${version} LANGUAGES C CXX)
 
-set(CMAKE_CXX_STANDARD 20)
+set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
 set(CMAKE_CXX_EXTENSIONS OFF)
+set(CMAKE_CXX_SCAN_FOR_MODULES OFF)  # there are none, and a file that is scanned cannot join a unity batch
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 if(NOT CMAKE_BUILD_TYPE)
@@ -25,6 +26,7 @@ if(CAPSTAN_TESTS AND NOT CAPSTAN_TOOLS)
   message(FATAL_ERROR "CAPSTAN_TOOLS=OFF needs CAPSTAN_TESTS=OFF")
 endif()
 include(deploy/requirements.cmake)
+include(deploy/standard_library.cmake)
 
 find_program(CCACHE ccache)
 if(CCACHE AND NOT CAPSTAN_PROFILE STREQUAL use)  # what it wants to be told before it remembers anything that uses a precompiled header
@@ -37,6 +39,7 @@ list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER ${fast_memory})
 # build, and backtraces and profiles need only symbols and frame pointers.
 set(CMAKE_CXX_FLAGS_RELEASE "-O3 -DNDEBUG")
 add_compile_options(-Wall -Wextra -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers -fno-omit-frame-pointer)
+add_compile_options(-Wno-cpp)  # Debian's Abseil includes <ciso646>, which has a #warning
 # ARM's defaults differ from x86-64's, and replicas on both must compute the same results.
 add_compile_options(-fsigned-char -ffp-contract=off)
 if(CAPSTAN_WERROR)
@@ -60,16 +63,11 @@ if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
     # Its "rep stos" takes longer to begin than a few hundred bytes take to fill: another 4 %.
     add_compile_options(-mmemset-strategy=vector_loop:512:noalign,libcall:-1:noalign)
   endif()
-  # False alarms of g++ 12 in inlined strings and vectors, under sanitizers and with precompiled headers.
-  add_compile_options(-Wno-maybe-uninitialized -Wno-array-bounds -Wno-stringop-overflow -Wno-stringop-overread
-                      -Wno-restrict)
+  # False alarms in inlined strings and vectors, and after guessing the target of a virtual call.
+  add_compile_options(-Wno-maybe-uninitialized -Wno-array-bounds)
   add_compile_options(-Wno-subobject-linkage)  # it takes the files of a unity batch for headers
-  if(CMAKE_CXX_COMPILER_VERSION VERSION_GREATER_EQUAL 15)
-    add_compile_options(-Wno-cpp)  # older Abseil includes <ciso646>, which now has a #warning
-  endif()
 endif()
 if(CMAKE_CXX_COMPILER_ID STREQUAL "Clang")
-  add_compile_options(-fsized-deallocation)  # as GCC does by default
   add_compile_options("SHELL:-Xclang -fno-pch-timestamp")  # for ccache
 endif()
 if(CAPSTAN_SANITIZE)
@@ -87,10 +85,10 @@ elseif(CAPSTAN_PROFILE STREQUAL generate)
 elseif(CAPSTAN_PROFILE STREQUAL use)
   # Threads race on the counters, which needs the correction. Code that the training skips is optimised as usual.
   add_compile_options(-fprofile-use -fprofile-correction -fprofile-partial-training -Wno-missing-profile)
-  # GCC 14 gives a few functions another control flow than in the instrumented build. They go without a profile.
+  # GCC can give a few functions another control flow than in the instrumented build. They go without a profile.
   add_compile_options(-Wno-error=coverage-mismatch)
   set(CMAKE_INTERPROCEDURAL_OPTIMIZATION ON)
-  add_link_options(-Wno-stringop-overflow -Wno-stringop-overread)  # the false alarms above
+  add_link_options(-Wno-stringop-overflow -Wno-stringop-overread)  # false alarms in inlined strings
 elseif(CAPSTAN_PROFILE)
   message(FATAL_ERROR "CAPSTAN_PROFILE must be generate, use or empty")
 endif()
@@ -103,10 +101,10 @@ include_directories(${CMAKE_SOURCE_DIR})
 enable_testing()
 
 # This precompiled header has no project header, so editing one rebuilds just the files that include it.
-set(THIRD_PARTY_HEADERS <algorithm> <array> <atomic> <charconv> <cmath> <condition_variable> <deque> <functional> <map>
-    <memory> <mutex> <optional> <set> <span> <string> <string_view> <thread> <variant> <vector>
+set(THIRD_PARTY_HEADERS <algorithm> <array> <atomic> <charconv> <cmath> <condition_variable> <deque> <expected>
+    <functional> <map> <memory> <mutex> <optional> <set> <span> <string> <string_view> <thread> <variant> <vector>
     <absl/container/btree_set.h> <absl/container/flat_hash_map.h> <absl/container/flat_hash_set.h>
-    <absl/container/inlined_vector.h> <absl/functional/any_invocable.h> <absl/functional/function_ref.h>)
+    <absl/container/inlined_vector.h> <absl/functional/function_ref.h>)
 file(CONFIGURE OUTPUT empty.cc CONTENT "")
 add_library(precompiled OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
 target_precompile_headers(precompiled PRIVATE ${THIRD_PARTY_HEADERS})

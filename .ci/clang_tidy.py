@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import cpp
 
-CLANG_TIDY = ["env", "LD_PRELOAD=libjemalloc.so.2", "MALLOC_CONF=thp:always", "clang-tidy", "--quiet"]
+CLANG_TIDY = ["env", "LD_PRELOAD=libjemalloc.so.2", "MALLOC_CONF=thp:always", "clang-tidy-22", "--quiet"]
 JOBS = 2
 MAX_MERGED_LINES = 20000  # keeps all jobs busy to the end
 
@@ -63,7 +63,7 @@ def read_unit(root: pathlib.Path, path: pathlib.Path, command: str) -> Unit:
     local_names = {name for each in sources for name in names_in(each)} - header_names - renamed
     code = "".join(map(code_of, sources))
     alone = not command or AFFECTS_LATER_FILES.search(code) or (path in sources and USING_DECLARATION.search(code))
-    flags = re.findall(r" (-isystem \S+|-[DIW]\S+|-std=\S+|-fsized-deallocation)", command.replace('\\"', '"'))
+    flags = re.findall(r" (-isystem \S+|-[DIW]\S+|-std=\S+|--gcc-install-dir=\S+)", command.replace('\\"', '"'))
     return Unit(path, flags, code.count("\n"), local_names, header_names, not alone)
 
 

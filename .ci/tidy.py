@@ -353,7 +353,7 @@ def clang_tidy_is_content(tree):
     sources = [path for path in tree.cpp() if path.endswith(".cc") and path not in exempt]
     # A configuration of its own, with clang's options.
     build = ROOT / "build/tidy"
-    configured = subprocess.run(["cmake", "-S", ROOT, "-B", build, "-G", "Ninja", "-DCMAKE_CXX_COMPILER=clang++",
+    configured = subprocess.run(["cmake", "-S", ROOT, "-B", build, "-G", "Ninja", "-DCMAKE_CXX_COMPILER=clang++-22",
                                  "-DCMAKE_DISABLE_PRECOMPILE_HEADERS=ON", "-DCAPSTAN_WERROR=ON"],
                                 capture_output=True, text=True)
     if configured.returncode != 0:

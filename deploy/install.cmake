@@ -4,6 +4,7 @@ set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
 # Installed as a file, the server is not stripped. Its crash report needs the symbol table.
 install(PROGRAMS $<TARGET_FILE:capstan-server-bin> TYPE BIN)
 install(TARGETS capstan-admin capstan-inspect bench-main)
+install(FILES ${standard_library} DESTINATION lib/capstan)
 install(FILES README.md CHANGELOG.md SECURITY.md LICENSE TYPE DOC)
 install(DIRECTORY docs conf TYPE DOC)
 # The manual links to these files.

@@ -7,7 +7,7 @@ if(CAPSTAN_TESTS)
   target_sources(resp-tests PRIVATE parser_fuzz.cc)
 endif()
 
-# cmake -DCAPSTAN_FUZZ=ON -DCMAKE_CXX_COMPILER=clang++ …; then bin/resp-parser-fuzz [corpus] [-max_total_time=60]
+# cmake -DCAPSTAN_FUZZ=ON -DCMAKE_CXX_COMPILER=clang++-22 …; then bin/resp-parser-fuzz [corpus] [-max_total_time=60]
 if(CAPSTAN_FUZZ)
   add_executable(resp-parser-fuzz parser_fuzz.cc glob.cc inline.cc number.cc parser.cc reply.cc)
   target_link_libraries(resp-parser-fuzz PRIVATE capstan-base)

@@ -13,10 +13,11 @@ SERVER = "bin/capstan-server"
 BLACK_BOX_TARGETS = (SERVER, "bin/capstan-admin", "bin/capstan-inspect", "bin/capstan-bench", "redis-tests/all")
 SLOWEST_BATCHES = 10
 
+CLANG = "-DCMAKE_CXX_COMPILER=clang++-22"
 # Without optimisation, clang needs about two thirds of the time of GCC.
-DEBUG_DEFINITIONS = ("-DCMAKE_CXX_COMPILER=clang++", "-DCMAKE_BUILD_TYPE=Debug", "-DCMAKE_CXX_FLAGS_DEBUG=-O0")
+DEBUG_DEFINITIONS = (CLANG, "-DCMAKE_BUILD_TYPE=Debug", "-DCMAKE_CXX_FLAGS_DEBUG=-O0")
 # clang builds them in two thirds of the time, and is a second compiler that must like the code.
-SANITIZER_DEFINITIONS = ("-DCMAKE_CXX_COMPILER=clang++", "-DCMAKE_BUILD_TYPE=Debug", "-DCMAKE_CXX_FLAGS_DEBUG=-O1 -g1")
+SANITIZER_DEFINITIONS = (CLANG, "-DCMAKE_BUILD_TYPE=Debug", "-DCMAKE_CXX_FLAGS_DEBUG=-O1 -g1")
 
 
 def install_for(*purposes: str) -> None:

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        system: ["debian:12", "debian:13", "ubuntu:24.04"]
+        system: ["debian:12", "debian:13"]
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
@@ -30,10 +30,15 @@ jobs:
       options: --privileged --init
     steps:
       - name: Install git
-        run: apt-get update && apt-get install --yes --no-install-recommends ca-certificates git
+        run: apt-get update && apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install GCC, CMake and Node.js
+        run: deploy/install-toolchain.sh /opt/toolchain && echo /opt/toolchain/bin >>"$GITHUB_PATH"
       - name: Trust the checkout
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Run all checks
@@ -51,18 +56,26 @@ jobs:
           path: build/package/*.deb
           if-no-files-found: error
 
-  # The newest compilers change without a commit here, so this job also runs weekly.
+  # The packages that these tests download change without a commit here, so this job also runs weekly.
   toolchains:
     if: github.event_name != 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
+    container:
+      image: debian:13
+      options: --privileged --init
     steps:
+      - name: Install git
+        run: apt-get update && apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - name: Install conda-forge's compilers
-        run: '"$CONDA/bin/conda" create --yes -p ~/compilers --override-channels -c conda-forge gxx_linux-64 clangxx'
-      - name: Build with them, in a Debian 13 root, and as an image
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Install GCC, CMake and Node.js
+        run: deploy/install-toolchain.sh /opt/toolchain && echo /opt/toolchain/bin >>"$GITHUB_PATH"
+      - name: Build with Clang, in a Debian 13 root, and as an image
         run: |
-          sudo git config --global --add safe.directory '*'
-          sudo env CAPSTAN_STRICT=yes PATH="$PATH:$HOME/compilers/bin" ./capstan test --deep toolchains/ container/image
+          git config --global --add safe.directory '*'
+          CAPSTAN_STRICT=yes ./capstan test --deep toolchains/ container/image

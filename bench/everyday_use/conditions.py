@@ -118,5 +118,5 @@ def disk_fault_library() -> pathlib.Path:
     """Compiles the tests' library, whose CMake target would need all the tests' packages."""
     library = servers.SCRATCH / "fsync-faults.so"
     source = servers.ROOT / "redis-tests/fsync_faults.cc"
-    servers.run([os.environ.get("CXX", "c++"), "-std=c++20", "-shared", "-fPIC", "-o", library, source])
+    servers.run([os.environ.get("CXX", "c++"), "-std=c++23", "-shared", "-fPIC", "-o", library, source])
     return library

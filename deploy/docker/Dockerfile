@@ -1,5 +1,11 @@
 # From the root of the checkout: docker build -f deploy/docker/Dockerfile -t capstan:0.8.0 .
 FROM debian:13-slim AS build
+COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
+COPY deploy/install-toolchain.sh /usr/local/bin/
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates \
+    && install-toolchain.sh /opt/toolchain
+ENV PATH=/opt/toolchain/bin:$PATH
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/root/.cache/ccache ./capstan package

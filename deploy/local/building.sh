@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Configures and compiles a build folder. Needs settings.sh.
+# Configures and compiles a build folder. Needs settings.sh and packages.sh.
 
 # Succeeds if the folder was configured for this source tree, with all of these values.
 is_configured() {  # build folder, -DNAME=VALUE…
@@ -19,9 +19,12 @@ configure() {  # build folder, -DNAME=VALUE…
   if is_configured "$1" "${definitions[@]}" && [[ ! /var/lib/dpkg/status -nt $1/build.ninja ]]; then
     if cmake --build "$1" --target build.ninja &>"$log"; then return; fi
   fi
+  require_release CMake 4.4 cmake --version
+  require_release GCC 16 "${CXX:-g++}" -dumpversion
   cmake -S . -B "$1" -G Ninja "${definitions[@]}" &>"$log" || {
     cat "$log" >&2
-    rm -f "$1/build.ninja"  # so that configure_release starts with the server alone again
+    # The next run starts with the server alone again, and looks for the compiler anew.
+    rm -f "$1/build.ninja" "$1/CMakeCache.txt"
     die "cmake failed for $1"
   }
 }

@@ -2,22 +2,22 @@
 # Finds or installs the programs and libraries that the project needs. Needs settings.sh.
 
 # The Debian packages, by purpose. `up` needs only the first list, in which redis-tools is for talking to the nodes.
-server_packages=(g++ cmake ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev libfmt-dev
-  libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev
-  liblz4-dev libre2-dev redis-tools mold)
+# Debian's GCC, CMake and Node.js are too old, so they are in no list.
+server_packages=(binutils libc6-dev ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
+  libfmt-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev
+  liblzf-dev liblz4-dev libre2-dev redis-tools mold)
 build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev
   python3)
 packaging_packages=(dpkg-dev file)
 test_libraries=(libboost-test-dev libhiredis-dev libfuse3-dev)
-# With nodejs and npm besides, unless `node` and `npm` are there already.
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
   python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
   openapi-specification python3-jsonschema python3-yaml spin python3-django-redis haproxy python3-seccomp)
 # shellcheck disable=SC2034  # the scripts that source this file use these
 {
-  lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)
-  debug_packages=(clang)
-  sanitizer_packages=(clang libclang-rt-dev)
+  lint_packages=(git clang-22 clang-format clang-tidy-22 flake8 mypy shellcheck)
+  debug_packages=(clang-22)
+  sanitizer_packages=(clang-22 libclang-rt-22-dev)
   machine_packages=(iproute2 e2fsprogs mount libfuse3-dev)  # for `bench large` and `chaos soak --large`
 }
 
@@ -43,17 +43,25 @@ has_module() { "${python:?}" -c "import ${1//-/_}" 2>/dev/null; }
 has_library() { pkg-config --exists "$1" 2>/dev/null; }
 has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX:-c++}" -E -x c++ - &>/dev/null; }
 
+# Stops unless the command prints a version number that is at least the minimum.
+require_release() {  # name, minimum, command…
+  local found
+  found=$("${@:3}" 2>/dev/null | grep -oE '[0-9]+([.][0-9]+)*' | head -n 1) || true
+  printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet ||
+    die "needs $1 $2 or later, and found ${found:-none}; see Requirements in docs/reference/deployment.md"
+}
+
 # Succeeds if a package is optional, or if its contents are present, however they were installed.
 can_do_without() {  # package
   case $1 in
-    ccache | mold | iproute2 | libclang-rt-dev | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
-    e2fsprogs | debootstrap | mmdebstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates | lintian | jq | systemd) ;;
+    ccache | mold | iproute2 | libclang-rt-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
+    e2fsprogs | debootstrap | mmdebstrap | buildah | qemu-* | ca-certificates | lintian | jq | systemd) ;;
     dpkg-dev) ! has_program apt-get ;;
-    g++) has_program "${CXX:-c++}" ;;
+    binutils) has_program strip ;;
+    libc6-dev) has_header stdio.h ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
     ninja-build) has_program ninja ;;
     redis-tools) has_program redis-cli ;;
-    nodejs) has_program node ;;
     python3-pytest-xdist) has_module xdist ;;
     python3-*) has_module "${1#python3-}" ;;
     libcli11-dev) has_header CLI/CLI.hpp ;;
@@ -111,23 +119,22 @@ install_packages() {
 }
 
 install_test_packages() {
-  local node=() systemd=()
-  if ! command -v node >/dev/null || ! command -v npm >/dev/null; then node=(nodejs npm); fi
+  local systemd=()
+  require_release Node.js 26 node --version
   # For systemd-analyze. The package does not replace the init system, but apt would remove elogind for it.
   if [[ -n $(missing elogind) ]]; then systemd=(systemd); fi
   install_packages "${build_packages[@]}" "${packaging_packages[@]}" "${test_libraries[@]}" "${test_packages[@]}" \
-    "${node[@]}" "${systemd[@]}"
+    "${systemd[@]}"
 }
 
-# All of these are optional, so those that this system does not offer are left out. Of Clang it takes the newest.
+# All of these are optional, so those that this system does not offer are left out.
 install_deep_packages() {
-  local offered clang
+  local offered
   has_program apt-cache || return 0
   if ! apt-cache show debootstrap buildah 2>/dev/null | grep '^Filename:' >/dev/null; then  # the lists are empty
     as_root apt-get update -qq || say "apt has no package lists, so the optional packages are not installed"
   fi
-  clang=$(apt-cache pkgnames clang- | grep -xE 'clang-[0-9]+' | sort -V | tail -n 1) || true
-  mapfile -t offered < <(apt-cache pkgnames | grep -xF -e "$clang" -e chromium -e chromium-driver -e python3-selenium \
+  mapfile -t offered < <(apt-cache pkgnames | grep -xF -e clang-22 -e chromium -e chromium-driver -e python3-selenium \
     -e debootstrap -e mmdebstrap -e buildah -e qemu-system-x86 -e lintian -e jq)
   install_packages "${offered[@]}"
 }

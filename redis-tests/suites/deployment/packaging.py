@@ -110,7 +110,8 @@ def test_package_in_a_minimal_debian(context):
         make_package(context, root / "package")
         in_root(root, "apt-get update && apt-get install --yes --no-install-recommends /package/capstan_*.deb")
         assert in_root(root, "stat -c %U:%a /var/lib/capstan /etc/capstan").split() == ["capstan:750"] * 2
-        run_three_nodes(*prefix, "chroot", "--userspec=capstan:capstan", root, "bash")
+        enter = 'mount -t proc proc "$0/proc" && exec chroot --userspec=capstan:capstan "$0" "$@"'
+        run_three_nodes(*prefix, "unshare", "--mount", "sh", "-c", enter, root, "bash")
         in_root(root, "dpkg --purge capstan; userdel capstan; test ! -e /var/lib/capstan")
         in_root(root, "apt-get install --yes --no-install-recommends /package/capstan_*.deb curl redis-tools")
         if platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"):

@@ -1,21 +1,18 @@
-"""The build on other systems: the requirements that CMake checks, the newest compilers, and a fresh Debian 13."""
+"""The build on other systems: the requirements that CMake checks, Clang, and a fresh Debian 13."""
 
-import functools
 import os
-import pathlib
 import re
 import shutil
 import subprocess
 
 from testbed.builds import build_from_head, needs_build
-from testbed.harness import Skip
 from testbed.machines.debian_roots import CURRENT_DEBIAN, in_root, new_root
 from testbed.paths import ROOT
-from testbed.programs import offline, output, scratch_folder
+from testbed.programs import offline, require, scratch_folder
 from testbed.project.packages import build_clone, install_from_clone
 
 STRICT = os.environ.get("CAPSTAN_STRICT") == "yes"
-COMPILER_NAMES = {"gcc": r"g\+\+(-\d+)?|\w+-conda-linux-gnu-g\+\+", "clang": r"clang\+\+(-\d+)?"}
+CLANG = "clang++-22"
 
 
 def configure(folder, modules, *options):
@@ -44,71 +41,41 @@ def test_cmake_lists_all_unmet_requirements(context):
         assert configure(folder, {"lmdb": "0.9.35", "libxxhash": "0.8.3", **tools}, *server_only) == ""
 
 
-def version_of(compiler):
-    return [int(number) for number in output(compiler, "-dumpversion").split(".")]
-
-
-def newest_compiler(family):
-    folders = [pathlib.Path(folder) for folder in os.get_exec_path() if os.path.isdir(folder)]
-    found = [path for folder in folders for path in folder.iterdir() if re.fullmatch(COMPILER_NAMES[family], path.name)]
-    if not found:
-        raise Skip(f"no {family} is on the PATH")
-    return max(found, key=version_of)
-
-
-def system_library_options(compiler):
-    """conda-forge's compilers bring their libstdc++, and need directions to the system's other libraries."""
-    if not (compiler.parent.parent / "conda-meta").is_dir():
-        return []
-    runtime = pathlib.Path(output(compiler, "-print-file-name=libstdc++.so").strip()).resolve().parent
-    multiarch = output("cc", "-print-multiarch").strip()
-    # Clang's configuration adds conda's iconv.h. It then uses the system's libstdc++, whose release 12 calls deprecated
-    # functions of its own.
-    own = "--no-default-config -Wno-error=deprecated-declarations" if "clang" in compiler.name else ""
-    return [f"-DCMAKE_CXX_FLAGS={own} --sysroot=/ -idirafter /usr/include/{multiarch} -B/usr/lib/{multiarch}",
-            f"-DCMAKE_EXE_LINKER_FLAGS=-Wl,-rpath,{runtime},-rpath-link,/usr/lib/{multiarch}"]
-
-
-def build_with_newest(family, context):
+def build_with_clang(context):
     """Compiles every source, the tests too, without optimisation."""
     context.require_deep()
-    compiler = newest_compiler(family)
-    if family == "gcc" and version_of(compiler)[0] <= version_of("g++")[0]:
-        raise Skip("no newer GCC than g++ is on the PATH")
-    build_clone("newest-" + family, f"-DCMAKE_CXX_COMPILER={compiler}", f"-DCAPSTAN_WERROR={STRICT}",
-                "-DCMAKE_BUILD_TYPE=None", *system_library_options(compiler))
+    require(CLANG)
+    build_clone("clang", f"-DCMAKE_CXX_COMPILER={CLANG}", f"-DCAPSTAN_WERROR={STRICT}", "-DCMAKE_BUILD_TYPE=None")
 
 
-def runs_with_newest(family, context):
-    context.note(output(newest_compiler(family), "--version").splitlines()[0])
-    install_from_clone("newest-" + family)
-
-
-def tests(context):
-    for family in COMPILER_NAMES:
-        test = functools.partial(runs_with_newest, family)
-        yield "newest_" + family, needs_build(functools.partial(build_with_newest, family))(test)
+@needs_build(build_with_clang)
+def test_clang(context):
+    install_from_clone("clang")
 
 
 def as_user(root, script, prefix=()):
     strict = "yes" if STRICT else "no"
-    return in_root(root, f"su - user -c 'set -e; export CAPSTAN_STRICT={strict}; cd source; {script}'", prefix)
+    variables = f"CAPSTAN_STRICT={strict} PATH=/home/user/toolchain/bin:$PATH"
+    return in_root(root, f"su - user -c 'set -e; export {variables}; cd source; {script}'", prefix)
 
 
 def first_start_on_current_debian(folder):
     root = folder / "root"
     new_root(CURRENT_DEBIAN, root)
     in_root(root, """
-        apt-get update && apt-get install --yes --no-install-recommends sudo
+        apt-get update && apt-get install --yes --no-install-recommends ca-certificates sudo
         useradd --create-home user
         echo 'user ALL=NOPASSWD: ALL' >/etc/sudoers.d/user""")
     shutil.move(folder / "source", root / "home/user")
     in_root(root, "chown -R user: /home/user")
+    shutil.copy(shutil.which("micromamba"), root / "usr/local/bin")
+    as_user(root, "deploy/install-toolchain.sh ~/toolchain")
     as_user(root, "./capstan up --single; ./capstan down; rm -r data; ./capstan build")
 
 
 def build_on_current_debian(context):
     context.require_deep()
+    require("micromamba")
     return build_from_head("current-debian", first_start_on_current_debian)
 
 

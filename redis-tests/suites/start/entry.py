@@ -54,7 +54,7 @@ def values(here, directive):
 @quick
 def test_help_builds_and_starts_nothing(context):
     here = context.tree()
-    here.program("cmake", "exit 1")
+    here.cmake("exit 1")
     os.symlink(os.path.join(ROOT, "bench"), here.path("bench"))
     commands = set(re.findall(r"(?m)^  (\w+)", here.succeeds("--help")))
     assert {"up", "down", "fmt"} < commands
@@ -69,7 +69,7 @@ def test_help_builds_and_starts_nothing(context):
 
 def test_bench_installs_and_builds_only_what_it_needs(context):
     here = context.tree()
-    here.program("cmake", f'echo "$@" >>{here.path("asked")}')
+    here.cmake(f'echo "$@" >>{here.path("asked")}')
     here.program("dpkg-query", f'echo "$@" >>{here.path("asked")}; echo installed')
     os.mkdir(here.path("bench"))
     open(here.path("bench/levels.py"), "w").close()
@@ -392,7 +392,7 @@ def test_a_single_node_keeps_its_shards(context):
 def test_building_without_apt(context):
     here = context.tree()
     here.hide_programs("apt-get", "dpkg-query", "mold", "ccache")
-    here.program("cmake", 'echo "cmake $*"')
+    here.cmake('echo "cmake $*"')
     assert "cmake --build" in here.succeeds("build")
     here.program("pkg-config", 'case "$*" in *lmdb) exit 1;; esac; exec %s "$@"' % shutil.which("pkg-config"))
     here.hide_programs("ninja")
@@ -402,7 +402,7 @@ def test_building_without_apt(context):
 
 def test_up_builds_only_the_server_and_prints_one_line_of_progress(context):
     here = context.tree()
-    here.program("cmake", 'echo "cmake $*"; for n in $(seq 300); do echo "[$n/300] Building"; done')
+    here.cmake('echo "cmake $*"; for n in $(seq 300); do echo "[$n/300] Building"; done')
     said = here.succeeds("up", "--single")
     assert "--target bin/capstan-server\n" in said and "Building" not in said, said
     assert "\nbuilding in build/release: 10% 20% 30% 40% 50% 60% 70% 80% 90% 100%\n" in said, said
@@ -411,7 +411,7 @@ def test_up_builds_only_the_server_and_prints_one_line_of_progress(context):
 def test_up_installs_only_what_the_server_needs(context):
     here = context.tree()
     here.hide_programs("apt-get", "dpkg-query")
-    here.program("cmake", 'echo "$*" >>cmake-calls')
+    here.cmake('echo "$*" >>cmake-calls')
     tool_libraries = "*curl|*pugixml|*zstd|*zlib|*hiredis"
     here.program("pkg-config", 'case "$*" in %s) exit 1;; esac' % tool_libraries)
     here.succeeds("up", "--single")
@@ -422,7 +422,7 @@ def test_up_installs_only_what_the_server_needs(context):
 
 def test_up_works_after_the_tools_could_not_be_configured(context):
     here = context.tree()
-    here.program("cmake", 'echo "$*" >>cmake-calls; case "$*" in *TOOLS=ON*) exit 1;; esac; touch build/release/build.ninja')
+    here.cmake('echo "$*" >>cmake-calls; case "$*" in *TOOLS=ON*) exit 1;; esac; touch build/release/build.ninja')
     here.succeeds("up", "--single")
     here.succeeds("down")
     here.refuses("build")
@@ -430,6 +430,22 @@ def test_up_works_after_the_tools_could_not_be_configured(context):
     here.succeeds("up", "--single")
     with open(here.path("cmake-calls"), encoding="utf-8") as calls:
         assert "-DCAPSTAN_TOOLS=OFF" in calls.read()
+
+
+def test_an_old_or_missing_toolchain_is_named(context):
+    here = context.tree()
+    os.symlink(os.path.join(ROOT, ".ci"), here.path(".ci"))
+    here.program("node", "echo v18.19.0")
+    assert "needs Node.js 26 or later, and found 18.19.0" in here.refuses("test")
+    here.program("g++", "echo 12")
+    assert "needs GCC 16 or later, and found 12" in here.refuses("up")
+    here.cmake("exit 0", version="3.25.1")
+    assert "needs CMake 4.4 or later, and found 3.25.1" in here.refuses("up")
+    here.hide_programs("cmake")
+    assert "needs CMake 4.4 or later, and found none" in here.refuses("up")
+    here.cmake("exit 0", version="4.10.0")
+    here.program("g++", "echo 17.1.0")
+    here.succeeds("build")
 
 
 def test_a_bad_number_of_jobs_is_refused(context):
@@ -441,7 +457,7 @@ def test_a_bad_number_of_jobs_is_refused(context):
 
 def test_warnings_are_errors_only_if_strict(context):
     here = context.tree()
-    here.program("cmake", 'echo "$*"')
+    here.cmake('echo "$*"')
     for variables, expected in (({"CI": "true"}, "OFF"), ({"CAPSTAN_STRICT": "yes"}, "ON")):
         here.variables = variables
         here.succeeds("build")

@@ -26,10 +26,14 @@ def build(folder):
         storage = ("--root", folder / "storage", "--runroot", folder / "run", "--storage-driver", "vfs")
         return output("buildah", *storage, *arguments, cwd=folder / "source").strip()
 
+    def stand_in(image, source, destination):
+        container = buildah("from", "scratch")
+        buildah("add", container, source, destination)
+        buildah("commit", "--rm", container, image)
+
     new_root(CURRENT_DEBIAN, folder / "base")
-    base = buildah("from", "scratch")
-    buildah("add", base, folder / "base", "/")
-    buildah("commit", "--rm", base, image_instruction("FROM"))
+    stand_in(image_instruction("FROM"), folder / "base", "/")
+    stand_in("mambaorg/micromamba:2", shutil.which("micromamba"), "/bin/micromamba")
     buildah("build", "--isolation=chroot", "--pull-never", "--format=docker", "-f", "deploy/docker/Dockerfile",
             "-t", "capstan", ".")
     (folder / "image.json").write_text(buildah("inspect", "--type=image", "capstan"))
@@ -40,7 +44,7 @@ def build(folder):
 
 def built_image(context):
     context.require_deep()
-    require("buildah")
+    require("buildah", "micromamba")
     folder = build_from_head("image", build)
     config = json.loads((folder / "image.json").read_text())["Docker"]["config"]
     return Image(folder / "root", config["User"], config["Env"], config["Entrypoint"])

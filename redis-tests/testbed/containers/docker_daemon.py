@@ -59,13 +59,15 @@ def import_base_images(machine: Machine) -> None:
 
 def fill_package(server: str, tree: pathlib.Path) -> None:
     """The programs may be built for another Debian release, so they bring the libraries that the base lacks."""
-    output("install", "-d", *(tree / path for path in ("DEBIAN", "usr/bin", "usr/lib", "etc/capstan")))
+    output("install", "-d", *(tree / path for path in ("DEBIAN", "usr/bin", "usr/lib/capstan", "etc/capstan")))
     base = base_system()
     for name in ("capstan-server", "capstan-admin"):
         program = pathlib.Path(server).with_name(name)
         output("install", "--strip", program, tree / "usr/bin")
         for library in re.findall(r"=> /(\S+)", output("ldd", program)):
-            if not (base / library).exists():
+            if "/lib/capstan/" in library:
+                shutil.copy("/" + library, tree / "usr/lib/capstan")
+            elif not (base / library).exists():
                 shutil.copy("/" + library, tree / "usr/lib")
     output("install", DEPLOY / "debian/postinst", tree / "DEBIAN")
     shutil.copy(DEPLOY / "debian/capstan.conf", tree / "etc/capstan")

@@ -16,7 +16,8 @@ from testbed.machines.debian_roots import in_root, system_with
 from testbed.paths import DEPLOY, ROOT
 from testbed.programs import output, require
 
-TOOLS = ["g++-aarch64-linux-gnu", "cmake", "ninja-build", "pkgconf", "ccache", "qemu-user"]
+TOOLS = ["g++-aarch64-linux-gnu", "ninja-build", "pkgconf", "ccache", "qemu-user"]
+DEBIAN_WITH_GCC_16 = "forky"
 ELF_MACHINE_ARM64 = 183
 # In the root, the source tree is /mnt and the build folder /srv. The paths are the same for every checkout, for ccache.
 MOUNT = """
@@ -28,7 +29,7 @@ MOUNT = """
 """
 COMPILE = """
     export CCACHE_DIR=/srv/ccache PKG_CONFIG_LIBDIR=/usr/lib/aarch64-linux-gnu/pkgconfig:/usr/share/pkgconfig
-    cmake -S /mnt -B /srv/build -G Ninja -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64 \\
+    /srv/cmake/bin/cmake -S /mnt -B /srv/build -G Ninja -DCMAKE_SYSTEM_NAME=Linux -DCMAKE_SYSTEM_PROCESSOR=aarch64 \\
       -DCMAKE_C_COMPILER=aarch64-linux-gnu-gcc -DCMAKE_CXX_COMPILER=aarch64-linux-gnu-g++ \\
       -DCAPSTAN_TOOLS=OFF -DCAPSTAN_TESTS=OFF
     ninja -C /srv/build -j {jobs} bin/capstan-server
@@ -44,7 +45,7 @@ def script_setting(expression: str) -> str:
 def cross_system() -> pathlib.Path:
     """Returns the Debian root. It has the ARM64 packages of the libraries that `./capstan up` installs."""
     libraries = [name + ":arm64" for name in script_setting("${server_packages[@]}").split() if name.endswith("-dev")]
-    return system_with(TOOLS + libraries, architectures=("amd64", "arm64"))
+    return system_with(TOOLS + libraries, architectures=("amd64", "arm64"), codename=DEBIAN_WITH_GCC_16)
 
 
 def build_folder() -> pathlib.Path:
@@ -78,6 +79,9 @@ def write_launcher() -> None:
 @functools.cache
 def compile_once() -> None:
     build_folder().mkdir(exist_ok=True)
+    if not (cmake := build_folder() / "cmake").exists():  # that of the root is too old
+        output("micromamba", "create", "--yes", "--prefix", cmake, "--override-channels", "--channel", "conda-forge",
+               "cmake=4.4")
     mounted = ["unshare", "--mount", "sh", "-ec", MOUNT, "sh", ROOT, build_folder(), cross_system()]
     in_root(cross_system(), COMPILE.format(jobs=int(script_setting("$jobs"))), prefix=mounted)
     write_launcher()
@@ -91,7 +95,7 @@ def cross_build(context: Any) -> None:
         raise Skip("needs an x86-64 host, for the native nodes and the cross compiler")
     if os.geteuid() != 0:
         raise Skip("needs root, for the Debian system that holds the cross compiler")
-    require("unshare", "chroot")
+    require("unshare", "chroot", "micromamba")
     compile_once()
 
 

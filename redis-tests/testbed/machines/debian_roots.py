@@ -11,6 +11,7 @@ from testbed.paths import ROOT
 from testbed.programs import output, require
 
 CURRENT_DEBIAN = "trixie"
+LOCAL_CERTIFICATES = "/usr/local/share/ca-certificates"
 # The mounts are private, and all processes end with the script.
 ENTER = 'mount -t proc proc "$1/proc" && mount --rbind /dev "$1/dev" && exec chroot "$@"'
 
@@ -29,15 +30,17 @@ def new_root(codename, root):
         unfinished.rename(base)
     root.mkdir(parents=True, exist_ok=True)
     output("cp", "-a", f"{base}/.", root)
+    if os.path.isdir(LOCAL_CERTIFICATES):  # the root downloads from the same servers and proxies as the host
+        shutil.copytree(LOCAL_CERTIFICATES, f"{root}{LOCAL_CERTIFICATES}", dirs_exist_ok=True)
 
 
-def system_with(packages, architectures=()):
-    """Returns the folder of a current system with these packages. It is kept in build/, and must not be changed.
+def system_with(packages, architectures=(), codename=CURRENT_DEBIAN):
+    """Returns the folder of a system with these packages. It is kept in build/, and must not be changed.
 
     `architectures` begins with the host's. A package of another one has a suffix, as in libssl-dev:arm64.
     """
     names = ",".join(packages)
-    system = pathlib.Path(ROOT, "build", f"debian-{CURRENT_DEBIAN}-{zlib.crc32(names.encode()):08x}")
+    system = pathlib.Path(ROOT, "build", f"debian-{codename}-{zlib.crc32(names.encode()):08x}")
     with open(__file__, "rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not system.exists():
@@ -46,8 +49,7 @@ def system_with(packages, architectures=()):
             shutil.rmtree(unfinished, ignore_errors=True)
             unfinished.mkdir(parents=True)
             options = ["--variant=apt", "--include=" + names, *("--architectures=" + each for each in architectures)]
-            output("unshare", "--mount", "mmdebstrap", *options, CURRENT_DEBIAN, unfinished,
-                   "http://deb.debian.org/debian")
+            output("unshare", "--mount", "mmdebstrap", *options, codename, unfinished, "http://deb.debian.org/debian")
             unfinished.rename(system)
     return system
 

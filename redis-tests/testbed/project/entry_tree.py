@@ -34,6 +34,7 @@ class Tree:
         self.server = self.path("build/release/bin/capstan-server")
         os.makedirs(os.path.dirname(self.server))
         shutil.copy(program, self.server)
+        os.symlink(os.path.join(os.path.dirname(program), "../lib"), self.path("build/release/lib"))
         shutil.copy(os.path.join(ROOT, "capstan"), self.root)
         for folder in ("conf", "deploy"):
             shutil.copytree(os.path.join(ROOT, folder), self.path(folder))
@@ -46,7 +47,7 @@ class Tree:
             self.edit("conf/three-nodes/%s.conf" % name, self.moved)
         self.search_path = os.environ["PATH"]
         self.variables = {}
-        self.program("cmake", "exit 0")
+        self.cmake("exit 0")
         self.program("dpkg-query", "echo installed")
 
     def close(self):
@@ -100,6 +101,9 @@ class Tree:
         with open(self.path("stubs/" + name), "w", encoding="ascii") as file:
             file.write("#!/bin/sh\n%s\n" % line)
         os.chmod(self.path("stubs/" + name), 0o755)
+
+    def cmake(self, line, version="4.4.0"):
+        self.program("cmake", '[ "$1" != --version ] || exec echo cmake version %s\n%s' % (version, line))
 
     def end_of_log(self):
         logs = []

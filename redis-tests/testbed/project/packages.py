@@ -80,6 +80,8 @@ def check_installation(prefix):
     check_command_lines(prefix)
     check_manual(prefix)
     assert sorted(os.listdir(prefix / "bin")) == PROGRAMS
+    for program in PROGRAMS:
+        assert f"=> {prefix}/bin/../lib/capstan/libstdc++.so.6" in output("ldd", prefix / "bin" / program)
     for name, text in [*((program + ".1", "sage: capstan") for program in PROGRAMS), ("capstan.conf.5", "appendfsync")]:
         assert text in gzip.decompress((prefix / f"share/man/man{name[-1]}/{name}.gz").read_bytes()).decode()
     run_three_nodes("env", "-i", f"PATH={prefix}/bin:/usr/bin:/bin", "bash")
