@@ -28,8 +28,8 @@ void store_le(char* to, T value) {
   std::memcpy(to, &value, sizeof value);
 }
 
-inline uint64_t load_be64(const char* from) { return __builtin_bswap64(load_le<uint64_t>(from)); }
-inline void store_be64(char* to, uint64_t value) { store_le(to, __builtin_bswap64(value)); }
+inline uint64_t load_be64(const char* from) { return std::byteswap(load_le<uint64_t>(from)); }
+inline void store_be64(char* to, uint64_t value) { store_le(to, std::byteswap<uint64_t>(value)); }
 
 // 10 bytes hold any 64-bit varint.
 inline constexpr size_t kMaxVarintBytes = 10;
@@ -58,7 +58,7 @@ class Encoder {
   void u16(uint16_t value) { fixed(value); }
   void u32(uint32_t value) { fixed(value); }
   void u64(uint64_t value) { fixed(value); }
-  void u64_be(uint64_t value) { fixed(__builtin_bswap64(value)); }
+  void u64_be(uint64_t value) { fixed(std::byteswap<uint64_t>(value)); }
   void varint(uint64_t value) {
     char buffer[kMaxVarintBytes];
     out_.append(buffer, static_cast<size_t>(store_varint(buffer, value) - buffer));
@@ -99,7 +99,7 @@ class Decoder {
   uint16_t u16() { return fixed<uint16_t>(); }
   uint32_t u32() { return fixed<uint32_t>(); }
   uint64_t u64() { return fixed<uint64_t>(); }
-  uint64_t u64_be() { return __builtin_bswap64(fixed<uint64_t>()); }
+  uint64_t u64_be() { return std::byteswap(fixed<uint64_t>()); }
   uint64_t varint() {
     uint64_t value = 0;
     for (unsigned shift = 0; shift < 64 && at_ != end_; shift += 7) {

@@ -74,7 +74,7 @@ void append_json_number(std::string& out, double value) {
   char buffer[40];
   const std::string_view text(buffer, std::to_chars(buffer, std::end(buffer), value, format).ptr);
   if (is_plain) {
-    out.append(text).append(text.find('.') == std::string_view::npos ? ".0" : "");
+    out.append(text).append(text.contains('.') ? "" : ".0");
     return;
   }
   const size_t sign = text.find('e') + 1;

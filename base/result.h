@@ -2,10 +2,10 @@
 // edge.
 #pragma once
 
+#include <expected>
 #include <optional>
 #include <string>
 #include <utility>
-#include <variant>
 
 #include "base/check.h"
 
@@ -31,18 +31,18 @@ Error system_error(int error_number, std::string_view what);
 template <typename T = void>
 class [[nodiscard]] Result {
  public:
-  Result(T value) : state_(std::move(value)) {}
-  Result(Error error) : state_(std::move(error)) {}
+  Result(T value) : state_(std::in_place, std::move(value)) {}
+  Result(Error error) : state_(std::unexpect, std::move(error)) {}
 
-  bool ok() const { return state_.index() == 0; }
+  bool ok() const { return state_.has_value(); }
   explicit operator bool() const { return ok(); }
   T& value() {
     CHECK(ok(), error_message());
-    return std::get<0>(state_);
+    return *state_;
   }
   const T& value() const {
     CHECK(ok(), error_message());
-    return std::get<0>(state_);
+    return *state_;
   }
   T& operator*() { return value(); }
   const T& operator*() const { return value(); }
@@ -50,12 +50,12 @@ class [[nodiscard]] Result {
   const T* operator->() const { return &value(); }
   const Error& error() const {
     CHECK(!ok());
-    return std::get<1>(state_);
+    return state_.error();
   }
 
  private:
-  std::string_view error_message() const { return ok() ? std::string_view() : std::get<1>(state_).message; }
-  std::variant<T, Error> state_;
+  std::string_view error_message() const { return ok() ? std::string_view() : state_.error().message; }
+  std::expected<T, Error> state_;
 };
 
 template <>

@@ -51,7 +51,7 @@ Result<std::string> read_text_file(const std::string& path) {
 }
 
 size_t leading_space_bytes(std::string_view text) {
-  if (!text.empty() && kAsciiBlanks.find(text[0]) != std::string_view::npos) return 1;
+  if (!text.empty() && kAsciiBlanks.contains(text[0])) return 1;
   for (const std::string_view space :
        {"\u00A0", "\u2002", "\u2003", "\u2009", "\u200B", "\u202F", "\u3000", "\uFEFF"}) {
     if (text.starts_with(space)) return space.size();

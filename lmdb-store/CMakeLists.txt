@@ -2,7 +2,7 @@ add_library(capstan-lmdb-store)
 capstan_batch(capstan-lmdb-store journal io backend)
 capstan_batch(capstan-lmdb-store collections)
 capstan_batch(capstan-lmdb-store keyspace rows)
-target_link_libraries(capstan-lmdb-store PUBLIC capstan-base capstan-quorum absl::any_invocable absl::btree absl::flat_hash_map absl::flat_hash_set Threads::Threads PRIVATE PkgConfig::LMDB PkgConfig::LZ4 spdlog::spdlog)
+target_link_libraries(capstan-lmdb-store PUBLIC capstan-base capstan-quorum absl::btree absl::flat_hash_map absl::flat_hash_set Threads::Threads PRIVATE PkgConfig::LMDB PkgConfig::LZ4 spdlog::spdlog)
 capstan_tests(lmdb-store QUICK rows/row_key_test.cc collections/sequence_test.cc
     BATCH backend/lmdb_environment_test.cc backend/read_pool_test.cc backend/store_test.cc
           collections/collection_join_test.cc collections/element_codec_test.cc io/file_test.cc io/disk_budget_test.cc

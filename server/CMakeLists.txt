@@ -55,7 +55,7 @@ target_link_libraries(capstan-server PUBLIC capstan-formats
 target_link_libraries(${commands_target} PRIVATE PkgConfig::LUA)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
-# From release 13 on, GCC refuses a header that was precompiled at another level.
+# GCC refuses a header that was precompiled at another level.
 target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-server-admin PRIVATE -O0)
@@ -80,7 +80,7 @@ foreach(target capstan-server capstan-server-admin)
   set_target_properties(${target} PROPERTIES UNITY_BUILD_UNIQUE_ID UNITY_FILE
       UNITY_BUILD_CODE_BEFORE_INCLUDE "${per_file_names}")
   target_link_libraries(${target} PUBLIC capstan-lmdb-store capstan-cluster capstan-consensus capstan-quorum capstan-resp
-      capstan-base absl::btree absl::flat_hash_map absl::any_invocable PkgConfig::LIBEVENT spdlog::spdlog Threads::Threads)
+      capstan-base absl::btree absl::flat_hash_map PkgConfig::LIBEVENT spdlog::spdlog Threads::Threads)
 endforeach()
 
 add_executable(capstan-server-bin main.cc)

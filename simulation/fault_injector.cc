@@ -9,7 +9,7 @@ namespace {
 
 void delete_log_history(const SimulatedNode& node) {
   for (const std::string& path : node.disk->files().paths()) {
-    if (path.find("/history/") != std::string::npos) CHECK(node.disk->files().unlink(path).ok());
+    if (path.contains("/history/")) CHECK(node.disk->files().unlink(path).ok());
   }
 }
 

@@ -67,7 +67,7 @@ void LargeKeyWorkload::step() {
     --unanswered_;
     if (reply.refused() || reply.uncertain()) return;
     if (reads) return check(reply.bytes);
-    if (reply.bytes.find('-') != std::string::npos) violation_ = "a large write is answered " + reply.bytes;
+    if (reply.bytes.contains('-')) violation_ = "a large write is answered " + reply.bytes;
     ++(is_weak ? coverage_.weak_writes : coverage_.strong_writes);
   });
 }

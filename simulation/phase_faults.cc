@@ -94,7 +94,7 @@ bool PhaseFaults::strike(const FaultPlan& plan, SimulatedNode& node) {
   std::vector<SimulatedNode*> leaders(shards.size());
   std::ranges::transform(shards, leaders.begin(), [this](ShardId shard) { return cluster_.any_leader(shard); });
   const auto is_missing = [&](const auto& fault) { return static_cast<size_t>(fault.first) >= shards.size(); };
-  if (std::ranges::count(leaders, nullptr) != 0 || std::ranges::any_of(plan.faults, is_missing)) return false;
+  if (std::ranges::contains(leaders, nullptr) || std::ranges::any_of(plan.faults, is_missing)) return false;
   // Most faults should hit one role and spare the other.
   if (leaders[0] == leaders[1] && random_.chance(0.9)) return false;
   for (const auto& each : plan.faults) {

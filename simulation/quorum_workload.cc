@@ -96,7 +96,7 @@ void QuorumWorkload::note_write(size_t index, const SimulatedReply& reply) {
   write.end = cluster_.now();
   write.node = reply.node;
   write.refused = reply.refused();
-  if (reply.bytes.find("the write is kept") != std::string::npos) write.copies = 1;
+  if (reply.bytes.contains("the write is kept")) write.copies = 1;
   if (write.refused || reply.uncertain()) return;
   if (reply.bytes != ":1\r\n") return fail("write " + write.describe() + " was answered " + reply.bytes);
   write.copies = write.consistency.write.needed(write.replicas);
@@ -154,7 +154,7 @@ void QuorumWorkload::check_read(const Request& read, size_t first_write, const S
   for (size_t index = first_write; index < std::min(first_write + kMembersPerKey, writes_.size()); ++index) {
     if (!must_see(read, writes_[index])) continue;
     ++coverage_.required;
-    if (std::find(members.begin(), members.end(), std::to_string(index)) == members.end())
+    if (!std::ranges::contains(members, std::to_string(index)))
       fail("read " + read.describe() + " misses write " + writes_[index].describe());
   }
 }

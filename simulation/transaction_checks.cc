@@ -63,7 +63,7 @@ std::string check_replies_of(const ObservedTransaction& transaction, const Final
     if (words[0] == "mget" && words.size() > 3) wrong = check_balances(array_elements(reply));
     if (words[0] == "lrange" && is_kind(words[1], transaction_keys::kPurse))
       std::ranges::move(array_elements(reply), std::back_inserter(coins ? *coins : coins.emplace()));
-    if (words[0] == "sismember" && reply != ":1\r\n" && std::ranges::count(final_values.at(words[1]), words[2]) != 0)
+    if (words[0] == "sismember" && reply != ":1\r\n" && std::ranges::contains(final_values.at(words[1]), words[2]))
       wrong = "a transaction misses its client's weak write";
   }
   return wrong.empty() && coins ? check_coins(*coins, shards) : wrong;

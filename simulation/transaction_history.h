@@ -40,7 +40,7 @@ inline constexpr const char* kClaim = "claim";
 // A client adds a member to this set at a weak level, and then looks for it with SISMEMBER in a transaction.
 inline constexpr const char* kNotes = "notes";
 
-inline bool is_kind(const std::string& key, const char* kind) { return key.find(kind) != std::string::npos; }
+inline bool is_kind(const std::string& key, const char* kind) { return key.contains(kind); }
 }  // namespace transaction_keys
 
 }  // namespace capstan

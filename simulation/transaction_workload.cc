@@ -120,7 +120,7 @@ void TransactionWorkload::read_own_append(Client& client, const ObservedTransact
   send(client, read, [this, read, value = (*append)[2]](const SimulatedReply& reply) {
     if (reply.bytes.starts_with('-')) return;
     ++coverage_.session_reads;
-    if (std::ranges::count(array_elements(reply.bytes), value) == 0)
+    if (!std::ranges::contains(array_elements(reply.bytes), value))
       fail(read.commands, "at LOCAL SESSION misses its client's append of " + value);
   });
 }

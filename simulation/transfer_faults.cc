@@ -84,7 +84,7 @@ TransferFaults::Roles TransferFaults::find_roles(const cluster::SlotTransfer& tr
   const size_t first = random_.below(cluster_.nodes().size());
   for (size_t i = 0; i < cluster_.nodes().size(); ++i) {
     SimulatedNode& node = cluster_.nodes()[(first + i) % cluster_.nodes().size()];
-    if (!node.process || std::ranges::count(roles, &node) != 0) continue;
+    if (!node.process || std::ranges::contains(roles, &node)) continue;
     const Victim role = node.is_home(transfer.source) ? Victim::kSourceFollower : Victim::kWithoutReplica;
     roles[static_cast<size_t>(role)] = &node;
   }

@@ -12,7 +12,7 @@ namespace {
 // Nodes are numbered by their position among those that stay.
 using NodeList = std::vector<size_t>;
 
-bool lists_node(const NodeList& nodes, size_t node) { return std::ranges::find(nodes, node) != nodes.end(); }
+bool lists_node(const NodeList& nodes, size_t node) { return std::ranges::contains(nodes, node); }
 
 // Passes one unit of load from a node to another. With `apply` false, it only tells whether that is possible.
 using PassLoad = absl::FunctionRef<bool(size_t from, size_t to, bool apply)>;

@@ -42,7 +42,7 @@ std::string in_quotes(std::string_view text) { return "\"" + std::string(text) +
 
 bool is_line_kind(std::string_view word) {
   constexpr std::string_view kKinds[] = {"me", "node", "join", "name", "secret", "previous-secret"};
-  return std::ranges::count(kKinds, word) > 0 || PlacementPolicy::has_setting(word);
+  return std::ranges::contains(kKinds, word) || PlacementPolicy::has_setting(word);
 }
 
 // The part of a line that an error may quote. An unknown first word may be a secret, and so may the end of a line whose
@@ -159,7 +159,7 @@ class Reader {
       node.host = host.substr(1, host.size() - 2);
       return is_ipv6(node.host) ? Result<>() : invalid(in_quotes(node.host) + " is no IPv6 address");
     }
-    if (host.find(':') != std::string_view::npos) {
+    if (host.contains(':')) {
       return invalid("an IPv6 address stands in brackets, as in [::1]:7001");
     }
     node.host = host;

@@ -85,7 +85,7 @@ bool is_host(const std::string& text) {
   };
   if (text.empty() || text.size() > kMaxDnsNameBytes || !std::all_of(text.begin(), text.end(), allowed)) return false;
   in6_addr address;
-  return text.find(':') == std::string::npos || inet_pton(AF_INET6, text.c_str(), &address) == 1;
+  return !text.contains(':') || inet_pton(AF_INET6, text.c_str(), &address) == 1;
 }
 
 bool is_ip_address(const std::string& host) {
@@ -99,7 +99,7 @@ bool is_loopback_host(const std::string& host) {
 }
 
 std::string host_and_port(const std::string& host, uint16_t port) {
-  const bool brackets = host.find(':') != std::string::npos;
+  const bool brackets = host.contains(':');
   return (brackets ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
 

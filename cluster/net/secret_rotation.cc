@@ -14,7 +14,7 @@ Result<bool> SecretRotation::configure(const Nodes& configured) {
   }
   std::vector<std::string> older = valid_secrets(nodes_);
   if (std::ranges::equal(wanted, std::span(older).subspan(retiring_))) return false;
-  std::erase_if(older, [&wanted](const std::string& secret) { return std::ranges::count(wanted, secret) > 0; });
+  std::erase_if(older, [&wanted](const std::string& secret) { return std::ranges::contains(wanted, secret); });
   if (older.size() + wanted.size() > kMaxProofs)
     return Error{ErrorCode::kFull, "too many earlier secrets are still in use; finish that rotation, or restart"};
   retiring_ = older.size();

@@ -367,7 +367,7 @@ void Document::for_each_member(Node& object, Visitor visit) {
     child.position == 0 ? visit(child) : added.push_back(child);
   };
   reader_.for_each_child(object.value, [&](std::string_view name, Fragment text) {
-    if (name.find('\\') != std::string_view::npos) name = elements_.keep(unescaped(name));
+    if (name.contains('\\')) name = elements_.keep(unescaped(name));
     const auto found = std::ranges::lower_bound(edited, name);
     const bool has_edits = found != edited.end() && *found == name;
     if (has_edits) is_in_text[found - edited.begin()] = true;

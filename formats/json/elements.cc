@@ -49,11 +49,11 @@ bool is_layout_edit(std::string_view id) {
 
 std::string slot_at(uint32_t index) {
   std::string slot;
-  Encoder(slot).u32(__builtin_bswap32(index));
+  Encoder(slot).u32(std::byteswap<uint32_t>(index));
   return slot;
 }
 
-uint32_t index_in_slot(std::string_view slot) { return __builtin_bswap32(Decoder(slot).u32()); }
+uint32_t index_in_slot(std::string_view slot) { return std::byteswap(Decoder(slot).u32()); }
 
 std::string encode_cut(TextRange kept) { return std::string(kCutPrefix) + slot_at(kept.first) + slot_at(kept.end); }
 

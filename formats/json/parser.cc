@@ -119,7 +119,7 @@ class TextCopier {
 
   bool copy(std::string_view text) {
     printer_.text().reserve(text.size());
-    return text.find('\0') == std::string_view::npos && nlohmann::json::sax_parse(text.begin(), text.end(), this);
+    return !text.contains('\0') && nlohmann::json::sax_parse(text.begin(), text.end(), this);
   }
   NewValue finish() { return {std::move(printer_.text()), deepest_, values_}; }
 
@@ -212,7 +212,7 @@ Value stored_scalar(std::string_view text) {
 }
 
 std::string unescaped(std::string_view text) {
-  if (text.find('\\') == std::string_view::npos) return std::string(text);
+  if (!text.contains('\\')) return std::string(text);
   return std::move(*parse_stored('"' + std::string(text) + '"').as<std::string>());
 }
 

@@ -12,7 +12,7 @@ namespace {
 
 constexpr std::string_view kBlanks = " \t\r\n";
 
-bool is_among(char c, std::string_view characters) { return characters.find(c) != std::string_view::npos; }
+bool is_among(char c, std::string_view characters) { return characters.contains(c); }
 
 // Each rule returns false on an error. A rule for an expression leaves it last in Path::expressions.
 class PathParser {

@@ -78,7 +78,7 @@ std::optional<Pattern> Pattern::compile(std::string_view text, Dialect dialect, 
   // A group or an assertion may match the empty string, so all its copies can be active at once.
   const bool repeats_empty = has_pair(
       [](char a, char b) { return b == '{' && std::string_view(")^$ABEbz").find(a) != std::string_view::npos; });
-  const bool starts_once = pattern.is_anchored_ || (text.starts_with('^') && text.find('|') == text.npos);
+  const bool starts_once = pattern.is_anchored_ || (text.starts_with('^') && !text.contains('|'));
   const bool has_one_start = starts_once && counted == 1 && !repeats_empty && text.find_first_of("(*+?") == text.npos;
   if (counted == 0 || has_one_start) pattern.width_ = std::min(pattern.width_, one_copy);
   pattern.width_per_byte_ = repeats_empty ? pattern.width_ : one_copy;

@@ -48,7 +48,7 @@ const ErrorClass& classify_error(std::string_view message) {
   for (const ErrorClass& row : error_table()) {
     if (!message.starts_with(row.first_words)) continue;
     const std::string_view rest = message.substr(row.first_words.size());
-    if ((rest.empty() || rest[0] == ' ') && rest.find(row.marker) != std::string_view::npos) return row;
+    if ((rest.empty() || rest[0] == ' ') && rest.contains(row.marker)) return row;
   }
   return kUnlistedError;
 }

@@ -1,6 +1,7 @@
 #include "formats/rdb/input.h"
 
 #include <algorithm>
+#include <bit>
 
 #include "formats/rdb/checksum.h"
 
@@ -50,7 +51,7 @@ std::string_view Input::raw_across_blocks(uint64_t size) {
 uint64_t Input::length_from(uint8_t first) {
   if (first < kLength14Bits) return first;
   if (first < kLength32Bits) return static_cast<uint64_t>(first - kLength14Bits) << 8 | byte();
-  if (first == kLength32Bits) return __builtin_bswap32(load_le<uint32_t>(raw(4).data()));
+  if (first == kLength32Bits) return std::byteswap(load_le<uint32_t>(raw(4).data()));
   require(first == kLength64Bits, "invalid length");
   return load_be64(raw(8).data());
 }

@@ -1,6 +1,8 @@
 // Appends the parts of RDB version kWrittenVersion to a string, without compression.
 #pragma once
 
+#include <bit>
+
 #include "base/bytes.h"
 #include "formats/rdb/format.h"
 
@@ -19,10 +21,10 @@ class Output {
     if (value < kLength14Bits) {
       out_.u8(value);
     } else if (value < 1u << 14) {
-      out_.u16(__builtin_bswap16(kLength14Bits << 8 | value));
+      out_.u16(std::byteswap<uint16_t>(kLength14Bits << 8 | value));
     } else if (value <= UINT32_MAX) {
       out_.u8(kLength32Bits);
-      out_.u32(__builtin_bswap32(value));
+      out_.u32(std::byteswap<uint32_t>(value));
     } else {
       out_.u8(kLength64Bits);
       out_.u64_be(value);

@@ -92,7 +92,7 @@ std::string_view PackedReader::ziplist_entry() {
   const int head = in_.u8();
   if (head < 0x40) return in_.raw(head);
   if (head < 0x80) return in_.raw((head & 0x3f) << 8 | in_.u8());
-  if (head == 0x80) return in_.raw(__builtin_bswap32(in_.u32()));
+  if (head == 0x80) return in_.raw(std::byteswap(in_.u32()));
   if (head > 0xf0 && head < 0xfe) return text_of(head - 0xf1);
   if (head == 0xfe) return text_of(signed_integer(in_.raw(1)));
   require(head >= 0xc0 && (head & 0x0f) == 0, kBadContainer);

@@ -5,11 +5,6 @@
 #include <exception>
 #include <utility>
 
-#ifndef __clang__
-// GCC 12 reports this for the code that it generates for every coroutine.
-#pragma GCC diagnostic ignored "-Wzero-as-null-pointer-constant"
-#endif
-
 namespace capstan::rdb {
 
 class [[nodiscard]] Steps {

@@ -119,7 +119,7 @@ class StreamReader {
       group.released.push_back(read_owned_entry());
       co_yield {};
     }
-    require(std::find(owned_.begin(), owned_.end(), false) == owned_.end(), kBadGroup);
+    require(!std::ranges::contains(owned_, false), kBadGroup);
   }
 
   void read_pending_entry() {

@@ -114,8 +114,7 @@ Steps read_redis_hash_with_ttls(Input& in, Type type, ValueVisitor& visitor) {
   }
 }
 
-// GCC 12 crashes if it inlines this.
-[[gnu::noinline]] Steps read_valkey_hash_with_ttls(Input& in, ValueVisitor& visitor) {
+Steps read_valkey_hash_with_ttls(Input& in, ValueVisitor& visitor) {
   std::string field;
   std::string value;
   for (uint64_t left = in.length(); left > 0; --left) {

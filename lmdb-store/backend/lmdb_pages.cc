@@ -111,7 +111,7 @@ bool TableWalk::read(uint64_t page_number, uint64_t bytes, std::string& out) con
 
 void TableWalk::visit_page(uint64_t number) {
   std::string page;
-  const bool cycle = path_.size() == kMaxTreeDepth || std::find(path_.begin(), path_.end(), number) != path_.end();
+  const bool cycle = path_.size() == kMaxTreeDepth || std::ranges::contains(path_, number);
   if (cycle || !read(number, file_.page_bytes, page) || node_count(page) == 0) return visitor_.damage({});
   if (page_kind(page) == kBranchPage) {
     path_.push_back(number);

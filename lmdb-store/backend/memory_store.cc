@@ -91,7 +91,7 @@ class MemoryView final : public WalkableView {
 void RecentEntries::add(Table table, std::string_view key) {
   const uint64_t hash = hash64(key) + index_of(table);
   const std::lock_guard lock(mutex_);
-  if (std::ranges::find(hashes_, hash) != hashes_.end()) return;
+  if (std::ranges::contains(hashes_, hash)) return;
   ++misses_;
   if (hashes_.size() == kEntries) hashes_.pop_front();
   hashes_.push_back(hash);
@@ -105,7 +105,7 @@ void RecentEntries::clear() {
 bool RecentEntries::contains(Table table, std::string_view key) const {
   const uint64_t hash = hash64(key) + index_of(table);
   const std::lock_guard lock(mutex_);
-  return std::ranges::find(hashes_, hash) != hashes_.end();
+  return std::ranges::contains(hashes_, hash);
 }
 
 // ---- files

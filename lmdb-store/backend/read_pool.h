@@ -2,8 +2,6 @@
 // of its own; its `done` runs later on the worker, from drain() of the worker's queue.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
 #include <atomic>
 #include <condition_variable>
 #include <cstddef>
@@ -40,7 +38,7 @@ class Completions {
  private:
   friend class ReadPool;
   friend class FlushThread;
-  using Callback = absl::AnyInvocable<void()>;
+  using Callback = std::move_only_function<void()>;
 
   void push(Callback callback);
 
@@ -58,9 +56,9 @@ class ReadPool {
  public:
   static constexpr unsigned kDefaultThreads = 4;
   static constexpr size_t kDefaultCapacity = 1024;
-  using Job = absl::AnyInvocable<void(ReadView&)>;
+  using Job = std::move_only_function<void(ReadView&)>;
   // Without an error the job ran; with one (the store's, from read()) it did not. kCorrupt: it met damage.
-  using Done = absl::AnyInvocable<void(Result<>)>;
+  using Done = std::move_only_function<void(Result<>)>;
 
   // Background jobs take turns on one further thread, at the pace of background work (disk_pacer.h).
   enum class Priority : bool { kClients, kBackground };

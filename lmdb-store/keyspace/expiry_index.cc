@@ -29,7 +29,7 @@ bool is_due(const KeyInfo& key, int64_t entry_ms) {
 void ExpiryIndex::update(uint64_t sort_key, const RowStanding& before, const RowStanding& after) {
   const auto times = after.index_times();
   for (const int64_t at_ms : before.index_times()) {
-    if (at_ms != kNeverExpires && std::ranges::count(times, at_ms) == 0) unflushed_.erase({at_ms, sort_key});
+    if (at_ms != kNeverExpires && !std::ranges::contains(times, at_ms)) unflushed_.erase({at_ms, sort_key});
   }
   const size_t bucket = DirtySet::bucket_of(sort_key);
   const bool may_defer = is_small(bucket);

@@ -118,7 +118,7 @@ class FlushJob {
   PacedWork pace;              // once it is cancelled, the job fails with kInvalid unless it is nearly done
   std::optional<Merge> merge;  // only for a store with checksums, and without clears()
 
-  bool clears() const { return std::ranges::count(cleared, true) != 0; }
+  bool clears() const { return std::ranges::contains(cleared, true); }
   // From 0 to 1. In place, it counts only the pages of collections. Any thread.
   double progress() const { return progress_.load(std::memory_order_relaxed); }
 

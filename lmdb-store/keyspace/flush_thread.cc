@@ -15,7 +15,7 @@ FlushThread::~FlushThread() {
   if (thread_.joinable()) thread_.join();
 }
 
-void FlushThread::submit(absl::AnyInvocable<void()> work, Completions& completions, std::function<void()> done) {
+void FlushThread::submit(std::move_only_function<void()> work, Completions& completions, std::function<void()> done) {
   completions.jobs_.fetch_add(1, std::memory_order_relaxed);
   {
     std::lock_guard lock(mutex_);

@@ -24,7 +24,7 @@ class FlushThread {
   FlushThread(const FlushThread&) = delete;
 
   // completions.drain() calls `done` after the work has ended and is destroyed. Any thread.
-  void submit(absl::AnyInvocable<void()> work, Completions& completions, std::function<void()> done);
+  void submit(std::move_only_function<void()> work, Completions& completions, std::function<void()> done);
   // Runs the oldest waiting job on this thread. Returns false if there is none.
   bool run_next();
   // For a caller that spins until its job has ended: gives way to the thread, or runs a job if there is no thread.
@@ -32,7 +32,7 @@ class FlushThread {
 
  private:
   struct Task {
-    absl::AnyInvocable<void()> work;
+    std::move_only_function<void()> work;
     Completions* completions;
     std::function<void()> done;
   };

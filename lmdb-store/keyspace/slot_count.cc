@@ -43,7 +43,7 @@ void count_index_entries(ReadView& view, const RowCache& rows, std::optional<uin
   for (bool more = cursor->seek({}); more; more = cursor->next()) {
     const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
     const Database database = entry && !entry->id.empty() ? static_cast<uint8_t>(entry->id[0]) : kDatabases;
-    if (std::ranges::count(used, database) != 0) slots.add_index_entries(database, 1);
+    if (std::ranges::contains(used, database)) slots.add_index_entries(database, 1);
   }
 }
 

@@ -2,6 +2,7 @@
 
 #include <sys/random.h>
 
+#include <bit>
 #include <cerrno>
 #include <cstring>
 
@@ -129,7 +130,7 @@ std::string_view row_payload(const RowKey& key, std::string_view id, std::string
 
 std::array<char, 4> chunk_id(uint32_t number) {
   std::array<char, 4> id;
-  store_le(id.data(), __builtin_bswap32(number));
+  store_le(id.data(), std::byteswap<uint32_t>(number));
   return id;
 }
 

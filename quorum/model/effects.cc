@@ -227,9 +227,7 @@ const KeyEffect* Effects::find(Database database, std::string_view name) const {
   return index < 0 ? nullptr : &record_.keys[static_cast<size_t>(index)];
 }
 
-bool Effects::clears(Database database) const {
-  return std::find(record_.clears.begin(), record_.clears.end(), database) != record_.clears.end();
-}
+bool Effects::clears(Database database) const { return std::ranges::contains(record_.clears, database); }
 
 std::string_view Effects::keep(std::string_view bytes) { return kept_.add(bytes); }
 

@@ -57,7 +57,7 @@ bool remove_by_dot(Versions& versions, const std::vector<Dot>& dots) {
 // Rule 2, first half: does this put take that version away?
 bool replaces(const ElementEffect& put, const RecordHead& head, const Dot& dot) {
   if (put.has_over && !mutant(Mutant::kOverAsContext)) {
-    return std::find(put.over.begin(), put.over.end(), dot) != put.over.end();
+    return std::ranges::contains(put.over, dot);
   }
   if (mutant(Mutant::kPutKeepsCovered)) return false;
   if (mutant(Mutant::kPutDropsConcurrent)) return true;

@@ -103,7 +103,7 @@ std::optional<ReplicaCounts> RepairCoordinator::count_replicas() const {
   const std::vector<std::string> voters = host_.voters();
   const std::vector<std::string> non_voters = host_.non_voters();
   const auto is_in = [](const std::vector<std::string>& list) {
-    return [&list](const std::string& node) { return std::find(list.begin(), list.end(), node) != list.end(); };
+    return [&list](const std::string& node) { return std::ranges::contains(list, node); };
   };
   const std::vector<std::string>& nodes = run_->nodes;
   const auto end_of_voters = std::find_if_not(nodes.begin(), nodes.end(), is_in(voters));

@@ -27,7 +27,7 @@ std::vector<Touch> touches(const Archive& archive, const Clock& clock, const Sta
     for (const KeyEffect& key : record.keys) {
       if (key.database == name.first && key.key == name.second) found = &key;
     }
-    const bool cleared = std::find(clears.begin(), clears.end(), name.first) != clears.end();
+    const bool cleared = std::ranges::contains(clears, name.first);
     if (found != nullptr || cleared) out.push_back({&record, found});
   }
   return out;
@@ -37,7 +37,7 @@ std::vector<Touch> touches(const Archive& archive, const Clock& clock, const Sta
 bool removes(const Touch& touch, const State::Key& name, const ElementEffect& element, const Dot& dot) {
   const auto& clears = touch.record->clears;
   const bool covered = touch.record->context.covers(dot);
-  if (covered && std::find(clears.begin(), clears.end(), name.first) != clears.end()) return true;
+  if (covered && std::ranges::contains(clears, name.first)) return true;
   if (touch.key == nullptr) return false;
   if (covered && touch.key->remove) return true;
   for (const ElementEffect& effect : touch.key->elements) {
@@ -45,7 +45,7 @@ bool removes(const Touch& touch, const State::Key& name, const ElementEffect& el
     if (effect.action == Action::kRemove && covered) return true;
     if (effect.action != Action::kPut) continue;
     const auto& over = effect.over;
-    if (effect.has_over ? std::find(over.begin(), over.end(), dot) != over.end() : covered) return true;
+    if (effect.has_over ? std::ranges::contains(over, dot) : covered) return true;
   }
   return false;
 }

@@ -269,7 +269,7 @@ bool ModelWorld::touched(const Clock& after, const Clock& upto, const std::vecto
     const Record& record = archived->record;
     for (const State::Key& key : keys) {
       const auto& clears = record.clears;
-      if (std::find(clears.begin(), clears.end(), key.first) != clears.end()) return true;
+      if (std::ranges::contains(clears, key.first)) return true;
       for (const KeyEffect& effect : record.keys) {
         if (effect.database == key.first && effect.key == key.second) return true;
       }

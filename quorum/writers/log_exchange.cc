@@ -13,7 +13,7 @@ void LogExchange::set_others(std::vector<std::string> others) {
   left_.insert(others_.begin(), others_.end());
   for (const std::string& node : others) {
     left_.erase(node);
-    if (std::ranges::count(others_, node) == 0) peers_[node].pushed = peers_[node].delivered = written_;
+    if (!std::ranges::contains(others_, node)) peers_[node].pushed = peers_[node].delivered = written_;
   }
   others_ = std::move(others);
 }
@@ -138,7 +138,7 @@ void LogExchange::push() {
     for (const std::string& node : others_) announce(node, false);
   }
   for (auto& [node, peer] : peers_) {
-    if (peer.pushed && *peer.pushed < last && std::ranges::count(others_, node) != 0 && transport_.connected(node))
+    if (peer.pushed && *peer.pushed < last && std::ranges::contains(others_, node) && transport_.connected(node))
       push_to(node, peer);
   }
 }

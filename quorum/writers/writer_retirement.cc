@@ -98,8 +98,7 @@ void WriterRetirement::receive(std::string_view node, const EndAnswer& answer) {
     ending_.reset();
     return;
   }
-  if (std::find(exchange_.others().begin(), exchange_.others().end(), node) != exchange_.others().end())
-    ending_->still[std::string(node)] = still;
+  if (std::ranges::contains(exchange_.others(), node)) ending_->still[std::string(node)] = still;
 }
 
 // ---- all others

@@ -15,7 +15,7 @@ Error unknown_target() { return {ErrorCode::kInvalid, "Unknown command or catego
 bool redis_has_command(std::string_view name) {
   for (const RedisGroup& group : kRedisGroups) {
     for (const std::string_view names : {group.of_both, group.only_redis, group.only_valkey}) {
-      if (!names.empty() && std::ranges::count(split_at(names, " "), name) > 0) return true;
+      if (!names.empty() && std::ranges::contains(split_at(names, " "), name)) return true;
     }
   }
   return false;
@@ -76,7 +76,7 @@ bool CommandRules::allows(const CommandSpec& spec, Words words) const {
          std::any_of(first, last, [&](const auto& each) { return same_word(each.second, words[1]); });
 }
 
-bool CommandRules::allows_all() const { return std::find(allowed_.begin(), allowed_.end(), false) == allowed_.end(); }
+bool CommandRules::allows_all() const { return !std::ranges::contains(allowed_, false); }
 
 std::string CommandRules::describe() const {
   std::string text;

@@ -22,7 +22,7 @@ std::optional<Denial> find_sort_pattern(const CommandSpec& spec, Words words) {
     if (same_word(words[i], "get")) return Denial{Reason::kSortGet, &spec, words[i + 1], i + 1};
     const bool by = same_word(words[i], "by");
     if (by || same_word(words[i], "store")) ++i;
-    if (by && words[i].find('*') != std::string_view::npos) return Denial{Reason::kSortBy, &spec, words[i], i};
+    if (by && words[i].contains('*')) return Denial{Reason::kSortBy, &spec, words[i], i};
   }
   return std::nullopt;
 }

@@ -53,7 +53,7 @@ Result<> User::apply(Words rules, bool all_channels, bool hide_secrets) {
     return invalid_rule("Usernames can't contain spaces or null characters");
   size_t count = rules.size();
   for (const std::string_view rule : rules)
-    count += std::count_if(rule.begin(), rule.end(), [](char c) { return kSeparators.find(c) != kSeparators.npos; });
+    count += std::count_if(rule.begin(), rule.end(), [](char c) { return kSeparators.contains(c); });
   if (count > kMaxRules) return too_many_rules();
   for (size_t i = 0; i < rules.size(); ++i) {
     const size_t start = i;
@@ -110,7 +110,7 @@ Result<> User::apply_password_rule(char sign, std::string_view text) {
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters");
   }
   if (sign == '>' || sign == '#') {
-    if (std::find(hashes_.begin(), hashes_.end(), hash) == hashes_.end()) hashes_.push_back(hash);
+    if (!std::ranges::contains(hashes_, hash)) hashes_.push_back(hash);
     nopass_ = false;
   } else if (std::erase(hashes_, hash) == 0) {
     return invalid_rule("The password you are trying to remove from the user does not exist");

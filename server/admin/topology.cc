@@ -156,8 +156,8 @@ void Topology::choose_stand_ins() {
 
 const Topology::Member& Topology::owner(const ShardStatus& shard) const {
   if (const Member* const known = leader(shard) != nullptr ? leader(shard) : find(shard.last_leader)) return *known;
-  return *std::ranges::find_if(
-      members_, [&](const Member& member) { return std::ranges::count(member.stands_in, shard.id) != 0; });
+  return *std::ranges::find_if(members_,
+                               [&](const Member& member) { return std::ranges::contains(member.stands_in, shard.id); });
 }
 
 void Topology::choose_masters() {
@@ -220,7 +220,7 @@ Topology Topology::with_one_master() const {
     ShardStatus& copy = shards.emplace_back(shards_.front());
     copy.id = shard.id;
     for (const Member& member : members_) {
-      if (std::ranges::count(copy.replicas, member.node->name, &ReplicaStatus::node) == 0)
+      if (!std::ranges::contains(copy.replicas, member.node->name, &ReplicaStatus::node))
         copy.replicas.push_back({.node = member.node->name, .active = true});
     }
   }

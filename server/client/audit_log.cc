@@ -62,8 +62,8 @@ std::vector<std::string_view> audited_words(const CommandSpec& spec, AuditLog::W
   for (size_t i = 2; i < words.size(); ++i) {
     const bool is_user = i == 2 && words[i].find_first_of("<>#!") == std::string_view::npos;
     const bool is_permission = (words[i].find_first_of("+-~%&") == 0 || lower(words[i]).starts_with("consistency=")) &&
-                               words[i].find(' ') == std::string_view::npos;
-    if (is_user || is_permission || std::ranges::count(keywords, lower(words[i])) > 0) shown[i] = words[i];
+                               !words[i].contains(' ');
+    if (is_user || is_permission || std::ranges::contains(keywords, lower(words[i]))) shown[i] = words[i];
   }
   return shown;
 }

@@ -224,12 +224,12 @@ void ClientHost::finish_branch_request(std::unique_ptr<Task> task, std::string_v
   });
 }
 
-void ClientHost::collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) {
+void ClientHost::collect_unsettled_writes(const Task& task, std::move_only_function<void(ShardClocks)> done) {
   // Only this worker touches it.
   struct Collection {
     size_t awaited;
     ShardClocks writes;
-    absl::AnyInvocable<void(ShardClocks)> done;
+    std::move_only_function<void(ShardClocks)> done;
   };
   const auto collection = std::make_shared<Collection>(Collection{owners_.size(), {}, std::move(done)});
   const uint64_t client = task.reply_to.client;

@@ -99,7 +99,7 @@ class ClientHost final : public ClientContext, public ReplySink {
   void submit_to_owner(std::unique_ptr<Task> task) override;
   void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
-  void collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) override;
+  void collect_unsettled_writes(const Task& task, std::move_only_function<void(ShardClocks)> done) override;
   std::string_view leader_of(ShardId shard) const override;
   bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }
   void run_decided(const ReplyAddress& run) override;

@@ -7,7 +7,7 @@ namespace capstan {
 
 ReadTurn::ReadTurn(Session& session) : session_(session), turns_(&session.host.clients().shares().requests) {}
 
-bool ReadTurn::admit(size_t input_bytes, size_t other_bytes, absl::AnyInvocable<void()> read) {
+bool ReadTurn::admit(size_t input_bytes, size_t other_bytes, std::move_only_function<void()> read) {
   if (input_bytes <= admitted_bytes_) return true;
   auto at_turn = [this, read = std::move(read)]() mutable {
     is_waiting_ = false;

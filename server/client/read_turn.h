@@ -17,7 +17,7 @@ class ReadTurn {
   bool is_waiting() const { return is_waiting_; }
   // Returns true if the input may grow to `input_bytes`, while the connection holds `other_bytes` of earlier requests.
   // Otherwise `read` is called at its turn.
-  bool admit(size_t input_bytes, size_t other_bytes, absl::AnyInvocable<void()> read);
+  bool admit(size_t input_bytes, size_t other_bytes, std::move_only_function<void()> read);
   // The input buffer has room for that many bytes of the current request, so filling it needs no further turn.
   void note_room(size_t input_bytes) { admitted_bytes_ = input_bytes; }
   void note_received(size_t bytes);

@@ -2,10 +2,10 @@
 // Belongs to the connection's worker.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
 #include <absl/functional/function_ref.h>
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -54,7 +54,7 @@ enum SessionFlag : uint32_t {
 };
 
 // Told whether a command still waited when it was to be ended.
-using Unblocked = absl::AnyInvocable<void(bool)>;
+using Unblocked = std::move_only_function<void(bool)>;
 
 // A command that keeps its connection waiting for something to happen (WAIT, BLPOP). Destroyed with the session, or
 // when it has replied.

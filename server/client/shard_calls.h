@@ -14,9 +14,9 @@ namespace capstan {
 
 class ShardCalls {
  public:
-  using OnReply = absl::AnyInvocable<void(Task&, std::string_view reply)>;
+  using OnReply = std::move_only_function<void(Task&, std::string_view reply)>;
   using OnReplicaReply = std::function<void(const std::string& node, Task&, std::string_view reply)>;
-  using Submit = absl::AnyInvocable<void(ClientHost& owner, std::unique_ptr<Task>)>;
+  using Submit = std::move_only_function<void(ClientHost& owner, std::unique_ptr<Task>)>;
 
   // A shard runs these calls in order with the commands of `client`.
   explicit ShardCalls(ClientHost& host, uint64_t client = 0) : host_(host), client_(client) {}

@@ -10,7 +10,7 @@ namespace {
 // Without a secret anybody who reaches the port is trusted, so the default `bind` does not widen it needlessly.
 bool prefers_own_host(const Settings& settings) {
   const bool unprotected = !settings.cluster || settings.cluster->secret.empty() ||
-                           std::ranges::count(settings.cluster->older_secrets, "") > 0;
+                           std::ranges::contains(settings.cluster->older_secrets, "");
   return unprotected && settings.bind == Settings().bind && settings.announce_ip.empty();
 }
 

@@ -342,7 +342,7 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   for (size_t i = 0; i < pairs.size(); i += 2) {
     const Result<const Directive*> directive = changeable(pairs[i], values, pairs[i + 1]);
     if (!directive) return directive.error();
-    const bool twice = std::find(changed.begin(), changed.end(), directive.value()) != changed.end();
+    const bool twice = std::ranges::contains(changed, directive.value());
     if (twice) return change_failed(pairs[i], "duplicate parameter");
     changed.push_back(directive.value());
   }
@@ -364,7 +364,7 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
     if (settings->values[number] == old.values[number]) settings->secrets_from_files.push_back(number);
   }
   settings->is_command_scope_unset =
-      old.is_command_scope_unset && std::ranges::count(changed, find_directive("command-scope")) == 0;
+      old.is_command_scope_unset && !std::ranges::contains(changed, find_directive("command-scope"));
   settings->padded_passwords = old.padded_passwords;
   settings->cluster = old.cluster;
   settings->tls_contexts = old.tls_contexts;

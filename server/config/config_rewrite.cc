@@ -59,7 +59,7 @@ std::string with_current_values(std::string_view content, const DirectiveSet& di
       write_directive(*directive, settings, out);
     }
   }
-  if (!unwritten.empty() && out.find(kHeading) == std::string::npos) out.append(kHeading);
+  if (!unwritten.empty() && !out.contains(kHeading)) out.append(kHeading);
   for (const Directive* const directive : unwritten) write_directive(*directive, settings, out);
   return out;
 }

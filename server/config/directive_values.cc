@@ -105,7 +105,7 @@ bool is_harmless(const Directive& directive, const std::string& value) {
   if (value == directive.initial) return true;
   const std::vector<std::string> harmless = split_words(directive.harmless).value();
   const std::optional<std::vector<std::string>> words = split_words(lower(value));
-  return words && std::ranges::all_of(*words, [&](const auto& word) { return std::ranges::count(harmless, word) > 0; });
+  return words && std::ranges::all_of(*words, [&](const auto& word) { return std::ranges::contains(harmless, word); });
 }
 
 Result<std::string> parse_words(const Directive& directive, Words words, const std::string& old, bool adding) {

@@ -516,7 +516,7 @@ bool Directive::is_shared() const {
       "maxmemory-clients",  "protected-mode",         "scrub-rate",   "cluster-replica-no-failover",
       "replica-priority",   "hide-user-data-from-log"};
   return !means_nothing() && (flags & (kAtStartOnly | kProtected | kFixedValue | kHidden | kSecret)) == 0 &&
-         !name.starts_with("tls-") && !name.starts_with("cluster-announce-") && std::ranges::count(kOwn, name) == 0;
+         !name.starts_with("tls-") && !name.starts_with("cluster-announce-") && !std::ranges::contains(kOwn, name);
 }
 
 std::string override_rules(const std::string& value, const std::string& added) {

@@ -32,7 +32,7 @@ std::string_view other_spelling(std::span<const FileSecret> secrets, std::string
 }
 
 std::string_view password_defect(std::string_view password) {
-  if (password.find('\n') != password.npos) return "has several lines, which all belong to the password";
+  if (password.contains('\n')) return "has several lines, which all belong to the password";
   while (!password.empty()) {
     unsigned long character = 0;
     const int bytes = UTF8_getc(reinterpret_cast<const unsigned char*>(password.data()),

@@ -100,7 +100,7 @@ Result<> SentinelOptions::add(std::span<const std::string_view> words) {
     password = values[0];
   } else if (!option.directive.empty()) {
     aliases.push_back({option.name, option.directive, std::string(values[0])});
-  } else if (std::find(ignored.begin(), ignored.end(), option.name) == ignored.end()) {
+  } else if (!std::ranges::contains(ignored, option.name)) {
     ignored.push_back(option.name);
   }
   return {};

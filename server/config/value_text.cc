@@ -55,7 +55,7 @@ void append_quoted(std::string& text, std::string_view word, std::string_view by
     if (c == '"' || c == '\\') text += '\\';
     if (c >= ' ' && c <= '~') {
       text += c;
-    } else if (by_letter.find(c) != by_letter.npos) {
+    } else if (by_letter.contains(c)) {
       text += {'\\', kLetters.at(c - '\a')};
     } else {
       text += "\\x" + to_hex({&c, 1});

@@ -173,7 +173,7 @@ std::vector<Sibling> member_siblings(lmdb_store::ElementsReader& elements, const
     if (!document.exists(node)) break;
     const bool is_root_object = node.depth == 0 && document.type(node) == json::Type::kObject;
     std::string text = is_root_object ? std::string(json::kObjectRoot) : json::text_of(document, node);
-    if (std::ranges::count(siblings, text, &Sibling::value) == 0)
+    if (!std::ranges::contains(siblings, text, &Sibling::value))
       siblings.insert(siblings.begin(), source.newest)->value = std::move(text);
   }
   return siblings;

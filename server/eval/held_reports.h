@@ -2,9 +2,8 @@
 // page, they are held, so that only the attempt that counts leaves any. Belongs to the shard's worker.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
 #include <cstdint>
+#include <functional>
 #include <utility>
 #include <vector>
 
@@ -12,7 +11,7 @@ namespace capstan {
 
 class HeldReports {
  public:
-  using Report = absl::AnyInvocable<void()>;
+  using Report = std::move_only_function<void()>;
 
   void hold() { state_ = State::kHolding; }
   // False also after very many reports. They would take much memory, and so long an attempt is too costly to repeat.

@@ -70,7 +70,7 @@ std::optional<std::string> refusal_for_write_quorum(const Task& task, Shard& sha
 // Scans name no keys, SORT has patterns, and a script may use any key.
 bool uses_only_named_keys(const CommandSpec& spec) {
   return spec.scope != Scope::kEveryShard && (spec.flags & kScripting) == 0 && !spec.is(kUsesOtherDatabase) &&
-         spec.key_use.find('?') == std::string_view::npos &&
+         !spec.key_use.contains('?') &&
          ((spec.flags & kWrite) == 0 || (has_keys(spec) && (spec.flags & kChangeFeed) == 0));
 }
 

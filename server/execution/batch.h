@@ -2,11 +2,10 @@
 // queue, with at most one wake-up. Order is kept per pair of workers.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
 #include <array>
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <span>
 #include <string>
@@ -18,7 +17,7 @@
 namespace capstan {
 
 // Runs on the worker it was sent to.
-using Action = absl::AnyInvocable<void()>;
+using Action = std::move_only_function<void()>;
 
 // A command for a shard of the receiver. Its arguments lie in the batch's bytes.
 struct ForwardedCommand : RequestOrigin {

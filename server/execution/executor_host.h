@@ -163,7 +163,7 @@ class ReplySink {
   // Passes an internal task's reply to BranchClient::receive() on the worker that sent the task.
   virtual void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Calls `done` on this worker with SessionTracker::unsettled_writes() of all workers.
-  virtual void collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) = 0;
+  virtual void collect_unsettled_writes(const Task& task, std::move_only_function<void(ShardClocks)> done) = 0;
   // The leader of any worker's shard; empty if none is reachable.
   virtual std::string_view leader_of(ShardId shard) const = 0;
   // On a single node every shard has one.

@@ -32,9 +32,7 @@ void ShardSet::add(std::unique_ptr<Shard> shard) {
 }
 
 std::unique_ptr<Shard> ShardSet::remove(ShardId id) {
-  // With an assignment, GCC 14 wrongly warns of an uninitialised InlinedVector.
-  std::destroy_at(&by_id_[id]);
-  std::construct_at(&by_id_[id]);
+  by_id_[id] = {};
   activity_.remove(id);
   const auto found = std::ranges::find(shards_, id, &Shard::id);
   std::unique_ptr<Shard> removed = std::move(*found);

@@ -1,9 +1,8 @@
 // A command on its way to a shard, or waiting there, apart from the connection that it came from.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -226,7 +225,7 @@ struct Task : RequestOrigin {
   Payload payload;
   std::shared_ptr<const acl::ScriptCaller> caller;  // if it has scripts of a restricted user
   // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
-  absl::AnyInvocable<void(ClientHost&, Task&, std::string_view reply)> on_done;
+  std::move_only_function<void(ClientHost&, Task&, std::string_view reply)> on_done;
   std::unique_ptr<TaskTrace> trace;  // if it is sampled
 
   bool spans = false;            // it runs as a transaction with locks, and `shard` is its home

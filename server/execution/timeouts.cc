@@ -69,7 +69,7 @@ int64_t Timeouts::lost_ms(const TimedRequest& request) const {
   for (const RequestEnd& failure : log_of(origin.reply_to.client).failures()) {
     const int64_t behind_ms = std::min(failure.at_ms - origin.arrived_ms, failure.lost_ms);
     const bool is_alike = needs_of(request).include(failure.needs);
-    const bool needs_it = (leaderless && std::ranges::count(failure.leaderless, *leaderless) > 0) ||
+    const bool needs_it = (leaderless && std::ranges::contains(failure.leaderless, *leaderless)) ||
                           (is_alike && find_shard(request, [&](ShardId shard) { return shard == failure.shard; }));
     if (needs_it && behind_ms > 0 && failure.is_outage && failure.lost_ms >= timeout_ms * 4 / 5)
       return timeout_ms + RequestDeadline::kGraceMs;

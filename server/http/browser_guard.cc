@@ -11,8 +11,7 @@ namespace {
 // Nobody can register an address or a name without a dot.
 bool is_allowed_host(std::string_view host, std::span<const std::string> patterns) {
   const std::string_view name = host.substr(0, host.find(':'));
-  if (name.find('.') == std::string_view::npos || name.find_first_not_of("0123456789.") == std::string_view::npos)
-    return true;
+  if (!name.contains('.') || name.find_first_not_of("0123456789.") == std::string_view::npos) return true;
   return std::any_of(patterns.begin(), patterns.end(),
                      [name](const std::string& pattern) { return resp::glob_match(pattern, lower(name)); });
 }

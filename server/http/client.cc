@@ -26,7 +26,7 @@ Words auth_command(std::string_view authorization) {
   const std::string token(authorization.substr(std::min(scheme.size() + 1, authorization.size())));
   if (same_word(scheme, "bearer")) return {"AUTH", "default", token};
   std::string pair;
-  if (!same_word(scheme, "basic") || !absl::Base64Unescape(token, &pair) || pair.find(':') == std::string::npos) {
+  if (!same_word(scheme, "basic") || !absl::Base64Unescape(token, &pair) || !pair.contains(':')) {
     throw Refusal(401, "NOAUTH", "send the password with Basic or Bearer authentication");
   }
   const size_t colon = pair.find(':');

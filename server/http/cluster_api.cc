@@ -20,8 +20,7 @@ Json describe_node(const Json& node, const Json& shards) {
   for (const Json& shard : shards) {
     const Json& replicas = shard.at("replicas");
     if (shard.at("leader") == name) leads.push_back(shard.at("id"));
-    if (std::find(replicas.begin(), replicas.end(), name) != replicas.end())
-      term = std::max(term, shard.at("term").get<int64_t>());
+    if (std::ranges::contains(replicas, name)) term = std::max(term, shard.at("term").get<int64_t>());
   }
   const char* const state = node.at("health") == "failed" ? "down" : leads.empty() ? "follower" : "leader";
   return {{"id", name},    {"address", node.at("address")}, {"zone", node.at("zone")}, {"state", state}, {"term", term},

@@ -2,8 +2,7 @@
 // response. This file also converts errors and bytes to JSON.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
+#include <functional>
 #include <set>
 #include <span>
 
@@ -35,12 +34,12 @@ struct Exchange {
   KeyClaim claim;  // in place of commands: each shard gives one reply, in their order
   Header header;   // for the response, if this is an endpoint's first exchange
   // Gets an array with the reply of each command, and may move from it.
-  absl::AnyInvocable<Response(Json& replies)> respond;
+  std::move_only_function<Response(Json& replies)> respond;
   // In place of `respond`, for a response with status 200 that can begin before the last reply. Gets the replies since
   // its last call, and returns the next part of the body.
-  absl::AnyInvocable<ResponseBody(Json& replies, bool is_last)> respond_in_parts;
+  std::move_only_function<ResponseBody(Json& replies, bool is_last)> respond_in_parts;
   // In place of `respond`: returns the request's next exchange, or throws a Refusal.
-  absl::AnyInvocable<Exchange(const Json& replies)> proceed;
+  std::move_only_function<Exchange(const Json& replies)> proceed;
   ReplyForm form = ReplyForm::kInternal;
   size_t max_reply_bytes = SIZE_MAX;  // of all replies together; an error replaces each that does not fit
   // The indexes of the replies of commands that may write. These do not count towards max_reply_bytes.

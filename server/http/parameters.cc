@@ -26,7 +26,7 @@ bool has_envelope(const Request& request) {
   const std::string_view body = request.body;
   if (body.starts_with(std::string_view("\xFF\xFE{\0", 4))) return true;  // UTF-16, as PowerShell writes it
   const size_t first = body.find_first_not_of(" \t\r\n\xEF\xBB\xBF");
-  return first != std::string::npos && body[first] == '{' && body.find("\"value\"") != std::string::npos;
+  return first != std::string::npos && body[first] == '{' && body.contains("\"value\"");
 }
 
 }  // namespace
@@ -44,7 +44,7 @@ Json parse_json_object(std::string_view text) {
     return true;
   };
   // The parser would take a zero byte for the end.
-  if (text.find('\0') != std::string_view::npos) throw Refusal("the JSON body has a zero byte; send it as UTF-8");
+  if (text.contains('\0')) throw Refusal("the JSON body has a zero byte; send it as UTF-8");
   if (std::ranges::count_if(text, [](char c) { return c == '\n' || c == '\r' || c == '\t'; }) > kMaxJsonControlBytes)
     throw Refusal(413, "TOO_LARGE", "the JSON body has too many line breaks and tabs");
   try {

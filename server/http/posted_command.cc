@@ -72,7 +72,7 @@ const char* stateless_alternative(const CommandSpec& spec, WordViews words) {
   }
   const bool stateful = (spec.flags & kNoAuth) != 0 ||
                         spec.is(kSubscribes | kUnsubscribes | kNamesLibrary | kChoosesCaching) ||
-                        std::ranges::count(kStatefulCommands, command_full_name(spec)) > 0;
+                        std::ranges::contains(kStatefulCommands, command_full_name(spec));
   return stateful ? "a Redis client" : nullptr;
 }
 
@@ -136,7 +136,7 @@ bool PostedCommand::repeats_effect() const {
   if (!may_write() || spec_->scope == Scope::kConnection) return false;
   const auto is_incr = [](const std::string& word) { return same_word(word, "incr"); };
   if (spec_->name == "zadd" && std::ranges::any_of(std::span(words_).subspan(name_at_ + 2), is_incr)) return true;
-  return std::ranges::count(kIdempotentWrites, command_full_name(*spec_)) == 0;
+  return !std::ranges::contains(kIdempotentWrites, command_full_name(*spec_));
 }
 
 bool PostedCommand::only_reads_keys() const {

@@ -235,7 +235,7 @@ void Transport::replace_error_page() {
   evbuffer* const output = bufferevent_get_output(stream_);
   const std::string_view page(reinterpret_cast<const char*>(evbuffer_pullup(output, -1)), evbuffer_get_length(output));
   if (!page.starts_with("HTTP/") || !page.ends_with("</HTML>\n")) return;
-  const bool too_large = page.find("<TITLE>413") != std::string_view::npos;
+  const bool too_large = page.contains("<TITLE>413");
   ApiResult error = too_large ? api_error(413, "TOO_LARGE",
                                           "the body has a malformed chunk or exceeds " +
                                               std::to_string(max_body_bytes()) + " bytes (http-max-body-size)")

@@ -28,7 +28,7 @@ bool RequestTurns::may_finish() const {
   return own < worker_part_ || share.used < besides + share.limit;
 }
 
-bool RequestTurns::admit(uint64_t client, uint64_t wanted, int64_t now_ms, absl::AnyInvocable<void()> read) {
+bool RequestTurns::admit(uint64_t client, uint64_t wanted, int64_t now_ms, std::move_only_function<void()> read) {
   const ShareState share = buffers_.state_for(client);
   if (wanted <= kFreeBytes || (client == finisher_ && may_finish()) || turns_.admit(client, wanted, share, now_ms)) {
     stop_waiting(client);
@@ -52,7 +52,7 @@ void RequestTurns::remove(uint64_t client) {
 }
 
 void RequestTurns::read(uint64_t client) {
-  absl::AnyInvocable<void()> receive = std::move(reads_.at(client));
+  std::move_only_function<void()> receive = std::move(reads_.at(client));
   stop_waiting(client);
   receive();
 }

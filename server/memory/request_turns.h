@@ -6,7 +6,7 @@
 // I/O. Belongs to the worker.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
+#include <functional>
 
 #include "server/memory/client_buffers.h"
 #include "server/memory/share_turns.h"
@@ -29,7 +29,7 @@ class RequestTurns {
   // False: every client may be read without asking admit().
   bool is_contended() const { return buffers_.is_full() || !reads_.empty(); }
   // Returns true if the client may be read until it holds `wanted` bytes. Otherwise resume() calls `read` at its turn.
-  bool admit(uint64_t client, uint64_t wanted, int64_t now_ms, absl::AnyInvocable<void()> read);
+  bool admit(uint64_t client, uint64_t wanted, int64_t now_ms, std::move_only_function<void()> read);
   // The client's request is complete, or cannot go on now.
   void end_turn(uint64_t client) {
     if (client == finisher_) finisher_ = 0;
@@ -51,7 +51,7 @@ class RequestTurns {
 
   ClientBuffers buffers_;
   ShareTurns<uint64_t> turns_;
-  absl::flat_hash_map<uint64_t, absl::AnyInvocable<void()>> reads_;  // of the waiting clients
+  absl::flat_hash_map<uint64_t, std::move_only_function<void()>> reads_;  // of the waiting clients
   uint64_t worker_part_ = UINT64_MAX;
   uint64_t finisher_ = 0;
   unsigned finisher_ticks_ = 0;

@@ -87,7 +87,7 @@ struct Fiber::Context {
   FiberSide caller;
 };
 
-Fiber::Fiber(absl::AnyInvocable<void()> body) : body_(std::move(body)) {}
+Fiber::Fiber(std::move_only_function<void()> body) : body_(std::move(body)) {}
 
 Fiber::~Fiber() {
   if (!context_) return;

@@ -2,8 +2,7 @@
 // pause while it handles an exception, and must have ended before it is destroyed.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
+#include <functional>
 #include <memory>
 
 namespace capstan {
@@ -11,7 +10,7 @@ namespace capstan {
 class Fiber {
  public:
   // `body` must not throw.
-  explicit Fiber(absl::AnyInvocable<void()> body);
+  explicit Fiber(std::move_only_function<void()> body);
   Fiber(const Fiber&) = delete;
   ~Fiber();
 
@@ -29,7 +28,7 @@ class Fiber {
 
   static void enter();
 
-  absl::AnyInvocable<void()> body_;
+  std::move_only_function<void()> body_;
   std::unique_ptr<Context> context_;  // from the first resume() on
   bool ended_ = false;
 };

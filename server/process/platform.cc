@@ -15,7 +15,7 @@ namespace {
 
 class SystemThread final : public Platform::Thread {
  public:
-  explicit SystemThread(absl::AnyInvocable<void()> work) : thread_(std::move(work)) {}
+  explicit SystemThread(std::move_only_function<void()> work) : thread_(std::move(work)) {}
   ~SystemThread() override { thread_.join(); }
 
  private:
@@ -39,7 +39,7 @@ class SystemPlatform final : public Platform {
 
   Result<lmdb_store::DirectoryLock> lock(const std::string& path) override { return lmdb_store::lock_directory(path); }
   bool has_threads() const override { return true; }
-  std::unique_ptr<Thread> start_thread(absl::AnyInvocable<void()> work) override {
+  std::unique_ptr<Thread> start_thread(std::move_only_function<void()> work) override {
     return std::make_unique<SystemThread>(std::move(work));
   }
 

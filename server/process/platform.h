@@ -2,8 +2,7 @@
 // the clocks of base/clock.h. The path of a command makes no call here. Any thread.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -45,7 +44,7 @@ class Platform {
   // False: the caller does its background work itself.
   virtual bool has_threads() const = 0;
   // Without threads, the simulator decides when the work runs.
-  virtual std::unique_ptr<Thread> start_thread(absl::AnyInvocable<void()> work) = 0;
+  virtual std::unique_ptr<Thread> start_thread(std::move_only_function<void()> work) = 0;
 };
 
 // POSIX files, LMDB and the system's entropy, unless they are replaced.

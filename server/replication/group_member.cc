@@ -606,8 +606,7 @@ std::vector<std::string> GroupMember::others() const {
   std::vector<std::string> nodes;
   const std::string_view own = node_of(group().self());
   for (const consensus::Member& member : group().configuration().members()) {
-    if (member.node != own && std::find(nodes.begin(), nodes.end(), member.node) == nodes.end())
-      nodes.push_back(member.node);
+    if (member.node != own && !std::ranges::contains(nodes, member.node)) nodes.push_back(member.node);
   }
   return nodes;
 }

@@ -220,7 +220,7 @@ class GroupMember {
   void avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, consensus::Time now);
   // These nodes lead only if no other can.
   void set_last_resorts(const std::vector<std::string>& nodes);
-  bool is_last_resort(std::string_view node) const { return std::ranges::count(last_resorts_, node) > 0; }
+  bool is_last_resort(std::string_view node) const { return std::ranges::contains(last_resorts_, node); }
   Result<> transfer(std::string_view node, consensus::Time now,
                     consensus::Group::Handover handover = consensus::Group::Handover::kOptional);
   // It is a voter, and the change that made it one is over: before, who left counts, too, and may be lost for good.

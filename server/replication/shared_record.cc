@@ -28,7 +28,7 @@ bool SharedRecord::is_full() const {
 
 bool SharedRecord::has_key(std::string_view key) const {
   if (is_mutant(SharedRecordMutant::kIgnoresRepeatedKeys)) return false;
-  return std::ranges::find(key_hashes_, hash64(key)) != key_hashes_.end();
+  return std::ranges::contains(key_hashes_, hash64(key));
 }
 
 bool SharedRecord::can_add(const Record& record) const {

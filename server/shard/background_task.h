@@ -14,7 +14,7 @@ namespace capstan {
 
 class BackgroundTask {
  public:
-  using Work = absl::AnyInvocable<Result<>(const std::atomic<bool>& cancelled)>;
+  using Work = std::move_only_function<Result<>(const std::atomic<bool>& cancelled)>;
 
   // running_in_process: counts the tasks of this kind, so that shards can take turns.
   BackgroundTask(Platform& platform, const lmdb_store::Completions& owner, std::atomic<unsigned>& running_in_process)

@@ -16,7 +16,7 @@ namespace {
 bool is_command_of_redis(const std::string& name) {
   return std::ranges::any_of(kRedisGroups, [&name](const RedisGroup& group) {
     return std::ranges::any_of(std::array{group.of_both, group.only_redis, group.only_valkey},
-                               [&name](auto names) { return std::ranges::count(split_at(names, " "), name) > 0; });
+                               [&name](auto names) { return std::ranges::contains(split_at(names, " "), name); });
   });
 }
 

@@ -76,7 +76,7 @@ std::string further_flags() {
 
 int fail(const std::string& message) {
   std::fprintf(stderr, "capstan-server: %s\n", message.c_str());
-  if (message.ends_with(std::strerror(EACCES)) && message.find('/') != std::string::npos) {
+  if (message.ends_with(std::strerror(EACCES)) && message.contains('/')) {
     std::fprintf(stderr,
                  "The server runs as user %u and group %u. Run it as the owner of that folder, or change the owner "
                  "with chown -R %u:%u FOLDER. In a container, mount a folder of the host that has this owner.\n",

@@ -80,7 +80,7 @@ std::vector<std::string_view> flag_names(const CommandSpec& spec) {
 std::vector<std::string_view> acl_categories(const CommandSpec& spec) {
   std::vector<std::string_view> categories = split_at(spec.categories, " ");
   const auto add = [&](uint32_t flag, std::string_view category) {
-    const bool known = std::find(categories.begin(), categories.end(), category) != categories.end();
+    const bool known = std::ranges::contains(categories, category);
     if ((shown_flags(spec) & flag) != 0 && !known) categories.push_back(category);
   };
   add(kWrite, "write");

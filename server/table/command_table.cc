@@ -133,7 +133,7 @@ class CommandTable {
     if (spec == nullptr) return false;
     by_name_.erase(by_name_.find(lower(name)));
     const std::string_view kept_name = new_names_.emplace_back(lower(new_name));
-    if (std::ranges::count(kClusterWideForms, spec->name) > 0) {
+    if (std::ranges::contains(kClusterWideForms, spec->name)) {
       const CommandSpec& cluster_wide = command_by_full_name("capstan|" + std::string(spec->name));
       const CommandSpec* const holder = find_subcommand(*cluster_wide.container, kept_name);
       if (holder != nullptr && holder != &cluster_wide) return false;

@@ -13,7 +13,7 @@ namespace {
 constexpr size_t kLongestNamedElement = 128;
 
 // A user who may only write the key must not learn the names of its elements.
-bool needs_read_permission(const CommandSpec& spec) { return spec.key_use.find("ACCESS") != std::string_view::npos; }
+bool needs_read_permission(const CommandSpec& spec) { return spec.key_use.contains("ACCESS"); }
 
 std::string conflict_message(const CommandSpec& spec, const std::optional<std::string>& element) {
   if (!element) return "CONFLICT concurrent values: list them with SIBLINGS key, then write one with RESOLVE";

@@ -75,7 +75,7 @@ class SimulatedDisk final : public Platform {
   }
   Result<lmdb_store::DirectoryLock> lock(const std::string&) override { return lmdb_store::DirectoryLock(); }
   bool has_threads() const override { return false; }
-  std::unique_ptr<Thread> start_thread(absl::AnyInvocable<void()> work) override {
+  std::unique_ptr<Thread> start_thread(std::move_only_function<void()> work) override {
     return std::make_unique<WaitingThread>(*this, std::move(work));
   }
   uint64_t random_word() override { return random_.next(); }
@@ -84,7 +84,7 @@ class SimulatedDisk final : public Platform {
  private:
   class WaitingThread final : public Thread {
    public:
-    WaitingThread(SimulatedDisk& disk, absl::AnyInvocable<void()> work) : disk_(disk), work_(std::move(work)) {
+    WaitingThread(SimulatedDisk& disk, std::move_only_function<void()> work) : disk_(disk), work_(std::move(work)) {
       disk_.waiting_threads_.push_back(this);
     }
     ~WaitingThread() override { run(); }
@@ -94,7 +94,7 @@ class SimulatedDisk final : public Platform {
 
    private:
     SimulatedDisk& disk_;
-    absl::AnyInvocable<void()> work_;
+    std::move_only_function<void()> work_;
   };
 
   Random random_;

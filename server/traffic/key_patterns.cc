@@ -21,8 +21,8 @@ std::string_view key_family(std::string_view key) {
   constexpr size_t kMaxFamilyBytes = 32;
   key = key.substr(0, kMaxFamilyBytes);
   const auto is_digit = [](char c) { return c >= '0' && c <= '9'; };
-  const auto end = std::ranges::find_if(
-      key, [&](char c) { return is_digit(c) || std::ranges::find(kKeySeparators, c) != kKeySeparators.end(); });
+  const auto end =
+      std::ranges::find_if(key, [&](char c) { return is_digit(c) || std::ranges::contains(kKeySeparators, c); });
   const std::string_view family(key.begin(), end);
   const bool is_id =
       end != key.end() && is_digit(*end) && family.find_first_not_of("abcdefABCDEF{") == std::string_view::npos;

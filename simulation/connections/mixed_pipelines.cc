@@ -320,7 +320,7 @@ class MixedPipeline {
   void check_earlier_messages(std::span<const std::optional<size_t>> heard, size_t write) {
     for (size_t i = 0; order_ != "key" && i < write; ++i) {
       if (!requests_[i].has_publish_command()) continue;
-      expect(std::ranges::count(heard, std::optional(i)) > 0, "no write shows before an earlier PUBLISH",
+      expect(std::ranges::contains(heard, std::optional(i)), "no write shows before an earlier PUBLISH",
              pair(i, write));
     }
   }

@@ -171,7 +171,7 @@ void PipelineWorkload::check_prefix(const SharedConnection& connection, const Fi
   for (const size_t index : std::span(connection.requests).subspan(connection.answered)) {
     const ObservedTransaction& request = history_[index];
     if (!begins_with(request, "rpush")) continue;
-    const bool is_present = std::ranges::count(values.at(request.commands[0][1]), request.commands[0][2]) > 0;
+    const bool is_present = std::ranges::contains(values.at(request.commands[0][1]), request.commands[0][2]);
     if (missing != nullptr) {
       findings_.expect(
           !is_present, "a broken connection leaves a prefix",

@@ -36,7 +36,7 @@ void delay_spreading(Actor& actor, const SimulatedNode& from) {
     actor.cluster().stall_one_way(from, actor.cluster().any_node(actor.random()), 15 * consensus::kMillisecond);
 }
 
-bool contains(const std::string& text, const std::string& part) { return text.find(part) != std::string::npos; }
+bool contains(const std::string& text, const std::string& part) { return text.contains(part); }
 
 }  // namespace
 

@@ -20,7 +20,7 @@ std::vector<std::string> manifests_and_adoptions(const std::vector<StoredObject>
   std::vector<std::string> names;
   for (const StoredObject& object : objects) {
     const std::string& name = object.name;
-    if (name.ends_with(".manifest") || name.find(".adopted-") != std::string::npos) names.push_back(name);
+    if (name.ends_with(".manifest") || name.contains(".adopted-")) names.push_back(name);
   }
   std::sort(names.begin(), names.end());
   return names;

@@ -120,8 +120,7 @@ class DirectoryStore final : public ObjectStore {
 }  // namespace
 
 std::unique_ptr<ObjectStore> open_directory(const std::string& path, bool create) {
-  if (path.find("://") != std::string::npos)
-    throw std::runtime_error("a location is a directory or s3://bucket/prefix");
+  if (path.contains("://")) throw std::runtime_error("a location is a directory or s3://bucket/prefix");
   if (create && std::filesystem::create_directories(path)) OpenFile(path + "/..", O_RDONLY).sync();
   if (!std::filesystem::is_directory(path)) throw std::runtime_error(path + " is not a directory");
   return std::make_unique<DirectoryStore>(path);

@@ -238,7 +238,7 @@ const std::string& Keyring::find(std::string_view key_id, const std::string& fil
 
 // Otherwise whoever can write to the location could substitute an unencrypted backup.
 void Keyring::accept_unencrypted(const std::string& file) const {
-  if (std::find(keys_.begin(), keys_.end(), "") != keys_.end()) return;
+  if (std::ranges::contains(keys_, "")) return;
   throw KeyError(file + " is not encrypted. To accept such files beside encrypted ones, end " + path_ +
                  " with the line `none`");
 }

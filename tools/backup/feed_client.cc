@@ -190,8 +190,7 @@ Subscription::Subscription(FeedClient& source, std::string name, int64_t default
 void Subscription::renew(int64_t acknowledged_ms, const std::vector<ShardId>& reading) {
   const SlotTable table = source_.current_table();
   for (const ShardId shard : table.open_ids()) {
-    if (table.contains(shard) || std::ranges::count(reading, shard) != 0)
-      send(table, shard, lease_ms_, acknowledged_ms);
+    if (table.contains(shard) || std::ranges::contains(reading, shard)) send(table, shard, lease_ms_, acknowledged_ms);
   }
   renewed_ms_ = monotonic_ms();
 }

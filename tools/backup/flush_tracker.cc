@@ -168,7 +168,7 @@ std::vector<FlushTracker::Command> FlushTracker::commands() const {
       if (each->span.is_restore != clearing.span.is_restore || each->in_backup != clearing.in_backup ||
           !may_be_one_command(each->databases, clearing.databases))
         continue;
-      const bool has_shard = std::ranges::count(each->shards, clearing.shard) != 0;
+      const bool has_shard = std::ranges::contains(each->shards, clearing.shard);
       command = has_shard ? found.end() : std::min(command, each);
     }
     if (command == found.end())
@@ -185,7 +185,7 @@ bool FlushTracker::is_unfinished(const Command& command) const {
   if (command.in_backup) return false;
   for (const auto& [id, shard] : shards_) {
     if (shard.is_merged || shard.reached_ms > command.span.first_ms + kLongestFlushMs) continue;
-    if (std::find(command.shards.begin(), command.shards.end(), id) != command.shards.end()) continue;
+    if (std::ranges::contains(command.shards, id)) continue;
     if (command.span.is_restore && shard.split_off_ms <= command.span.first_ms) return true;
     for (Database database = 0; database < kUserDatabases; ++database) {
       const bool applies = (command.databases >> database & 1) != 0;

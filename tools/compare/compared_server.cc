@@ -82,8 +82,7 @@ bool ComparedServer::select(int64_t database) {
   const std::optional<ReplyError> error = error_of({"SELECT", std::to_string(database)});
   if (!error) {
     selected_ = database;
-  } else if (!error->is(ErrorKind::kInvalid, ErrorKind::kUnsupported) ||
-             std::ranges::count(databases_, database) != 0) {
+  } else if (!error->is(ErrorKind::kInvalid, ErrorKind::kUnsupported) || std::ranges::contains(databases_, database)) {
     fail(*error);
   }
   return !error;

@@ -50,7 +50,7 @@ NodeLimits::NodeLimits(const std::vector<ConnectionOptions>& nodes) {
 void NodeLimits::add(ConnectionOptions node) {
   constexpr int kMaxTimeoutS = 5;  // the caller's other connections are idle meanwhile
   node.timeout_s = std::min(node.timeout_s, kMaxTimeoutS);
-  if (std::ranges::count(nodes_, node.address(), &ConnectionOptions::address) == 0) nodes_.push_back(std::move(node));
+  if (!std::ranges::contains(nodes_, node.address(), &ConnectionOptions::address)) nodes_.push_back(std::move(node));
 }
 
 NodeLimits::Findings NodeLimits::survey(ServerConnection& entry) try {

@@ -69,7 +69,7 @@ cluster::Channel connect_channel(const ConnectionOptions& options) {
 
 std::string ConnectionOptions::address() const {
   if (!unix_socket.empty()) return unix_socket;
-  return (host.find(':') == std::string::npos ? host : "[" + host + "]") + ":" + std::to_string(port);
+  return (host.contains(':') ? "[" + host + "]" : host) + ":" + std::to_string(port);
 }
 
 ConnectionOptions ConnectionOptions::at(const std::string& other) const {

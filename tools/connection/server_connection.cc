@@ -99,8 +99,8 @@ std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>
   std::vector<int64_t> offsets;
   for (const auto& [name, line] : info) {
     const size_t at = name.starts_with("slave") ? line.find(kOffset) : std::string::npos;
-    if (at == std::string::npos || line.find(kToolReplica) != std::string::npos) continue;
-    const bool is_online = line.find(",state=online,") != std::string::npos;
+    if (at == std::string::npos || line.contains(kToolReplica)) continue;
+    const bool is_online = line.contains(",state=online,");
     offsets.push_back(is_online ? std::stoll(line.substr(at + kOffset.size())) : -1);
   }
   return offsets;

@@ -84,7 +84,7 @@ class BatchTranslator {
   void add_flush(const std::vector<SlotRange>& ranges) {
     std::string slots(kSlots, '0');
     for (const SlotRange range : ranges) slots.replace(range.first, range.size(), range.size(), '1');
-    const bool is_whole = features_.flushes && slots.find('0') == std::string::npos;
+    const bool is_whole = features_.flushes && !slots.contains('0');
     is_whole ? out_.add({"FLUSHDB", "ASYNC"}) : out_.add({"flush", slots});
   }
 

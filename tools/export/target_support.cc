@@ -38,7 +38,7 @@ constexpr const char* kRequiredCommands =
 // An entry of COMMAND has the name, the flags at index 2, and the subcommands at index 9.
 void add_write_commands(const Json& entries, std::vector<std::string>& names) {
   for (const Json& entry : entries) {
-    if (std::ranges::count(entry.at(2), Json("write")) != 0) names.push_back(lower(entry.at(0).get<std::string>()));
+    if (std::ranges::contains(entry.at(2), Json("write"))) names.push_back(lower(entry.at(0).get<std::string>()));
     if (entry.size() > 9) add_write_commands(entry[9], names);
   }
 }

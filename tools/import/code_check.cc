@@ -24,7 +24,7 @@ std::string probe_library(const CommandCaller& call, std::string_view source) {
     probe.append(source.substr(newline + 1)).append("\nend)() return ").append(kUndefinedName);
   }
   const std::string error = code_error(call, {"FUNCTION", "LOAD", "REPLACE", probe});
-  return error.find(kUndefinedName) == std::string::npos ? error : "";
+  return error.contains(kUndefinedName) ? "" : error;
 }
 
 std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::string_view source, bool replaces_all) {

@@ -74,7 +74,7 @@ CommandKeys KeyFinder::find(const Command& command, uint64_t database, RedisSour
     keys.read = std::move(keys.written);
     keys.written = {stores_in_first_key(name) ? keys.read.front() : keys.read.back()};
   }
-  const auto has_pattern = [](const std::string& word) { return word.find('*') != std::string::npos; };
+  const auto has_pattern = [](const std::string& word) { return word.contains('*'); };
   keys.reads_patterns = name == "sort" && std::any_of(command.begin() + 2, command.end(), has_pattern);
   return keys;
 }

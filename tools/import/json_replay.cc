@@ -147,7 +147,7 @@ bool is_replayable_json(const Command& command, bool is_from_valkey) {
 bool json_reply_needs_copy(std::string_view name, std::string_view reply) {
   if (name == "json.set" || name == "json.merge") return reply == "$-1\r\n";
   // An integer that overflows becomes a double with an exponent here. Older versions of RedisJSON wrap around.
-  return (name == "json.numincrby" || name == "json.nummultby") && reply.find('e') != std::string_view::npos;
+  return (name == "json.numincrby" || name == "json.nummultby") && reply.contains('e');
 }
 
 }  // namespace capstan::tools

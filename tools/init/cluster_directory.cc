@@ -248,7 +248,7 @@ Update remove_node(const fs::path& directory, const std::string& name) {
   NodeList others = read_nodes(directory);
   const auto found = std::ranges::find(others, name, &cluster::Node::name);
   if (found == others.end()) throw std::runtime_error(directory.string() + " has no folder of a node called " + name);
-  const cluster::Node removed = *found;
+  const cluster::Node removed = std::move(*found);
   others.erase(found);
   if (others.size() < 2)
     throw std::runtime_error("add a node first: a sole node would create a new cluster after losing its disk");

@@ -18,7 +18,7 @@ namespace capstan::tools::init {
 namespace {
 
 std::optional<std::string> canonical_address(const std::string& host) {
-  const int family = host.find(':') == std::string::npos ? AF_INET : AF_INET6;
+  const int family = host.contains(':') ? AF_INET6 : AF_INET;
   in6_addr bytes{};
   char text[INET6_ADDRSTRLEN];
   if (inet_pton(family, host.c_str(), &bytes) != 1) return std::nullopt;
@@ -37,7 +37,7 @@ void require_connectable(const std::string& address) {
   static const RE2 special(R"((0|22[4-9]|23[0-9])\..*|255\.255\.255\.255|::|(fe[89ab].|ff[0-9a-f]{2}):.*)");
   if (RE2::FullMatch(address, special))
     throw std::runtime_error("no one can connect to a wildcard, link-local, multicast or broadcast address");
-  if (address.starts_with("::ffff:") && address.find('.') != std::string::npos)
+  if (address.starts_with("::ffff:") && address.contains('.'))
     throw std::runtime_error("give the IPv4 address without ::ffff:");
 }
 
@@ -46,7 +46,7 @@ bool is_login_name(const std::string& text) {
   constexpr std::string_view kUsualLogins[] = {"root",   "admin",  "administrator", "user",     "deploy",    "ansible",
                                                "debian", "ubuntu", "centos",        "ec2-user", "azureuser", "vagrant"};
   const char* const own = std::getenv("USER");
-  return std::ranges::count(kUsualLogins, absl::AsciiStrToLower(text)) > 0 || (own != nullptr && text == own);
+  return std::ranges::contains(kUsualLogins, absl::AsciiStrToLower(text)) || (own != nullptr && text == own);
 }
 
 // Removes the zone from the text.
@@ -55,7 +55,7 @@ std::string take_zone(std::string& text) {
   if (at == std::string::npos) return "";
   std::string zone = text.substr(at + 1);
   text.erase(at);
-  if (!cluster::is_zone(zone) || zone.find('.') != std::string::npos)
+  if (!cluster::is_zone(zone) || zone.contains('.'))
     throw std::runtime_error("give the host without a user; @ comes before a zone such as dc1 or dc1/rack2");
   if (is_login_name(text))
     throw std::runtime_error("give the host without a user; for a host of that name, write " + text + ":6379@" + zone);
@@ -102,8 +102,8 @@ std::string next_name(const std::vector<cluster::Node>& nodes) {
 }  // namespace
 
 cluster::Node parse_host(std::string text) {
-  if (text.find("://") != std::string::npos) throw std::runtime_error("give the host without a scheme");
-  if (text.find(',') != std::string::npos) throw std::runtime_error("separate the hosts with spaces");
+  if (text.contains("://")) throw std::runtime_error("give the host without a scheme");
+  if (text.contains(',')) throw std::runtime_error("separate the hosts with spaces");
   cluster::Node node;
   if (const size_t equals = text.find('='); equals != std::string::npos) {
     node.name = text.substr(0, equals);
@@ -134,7 +134,7 @@ void append_node(std::vector<cluster::Node>& nodes, cluster::Node node) {
     // A node with a name listens on all addresses.
     if (other.host != node.host && other.host != "localhost" && node.host != "localhost") continue;
     for (const int port : ports_of(node)) {
-      if (std::ranges::count(ports_of(other), port) > 0)
+      if (std::ranges::contains(ports_of(other), port))
         throw std::runtime_error(other.name + " already uses port " + std::to_string(port) + " of " + node.host);
     }
   }

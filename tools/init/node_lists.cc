@@ -48,7 +48,7 @@ std::string edit_server_config(const std::string& text, const std::string& self,
   const auto founder = [](const std::string& line) { return captured(line, node_directive); };
   const auto seed = [](const std::string& line) { return captured(line, join_directive); };
   Lines lines = split_lines(text);
-  const bool loses_founder = !change.is_added && std::ranges::count(lines, change.node.name, founder) > 0;
+  const bool loses_founder = !change.is_added && std::ranges::contains(lines, change.node.name, founder);
   if (!loses_founder && std::ranges::count(lines, "", seed) == std::ssize(lines)) return text;
   std::erase_if(lines, [&](const std::string& line) {
     if (loses_founder && !founder(line).empty()) return founder(line) != self;
@@ -57,7 +57,7 @@ std::string edit_server_config(const std::string& text, const std::string& self,
   std::vector<cluster::Node> members = change.others;
   if (change.is_added) members.push_back(change.node);
   for (const cluster::Node& member : members) {
-    if (member.name == self || std::ranges::count(lines, client_address(member), seed) > 0) continue;
+    if (member.name == self || std::ranges::contains(lines, client_address(member), seed)) continue;
     const auto last = std::find_if(lines.rbegin(), lines.rend(), [&](const std::string& line) {
       return !founder(line).empty() || !seed(line).empty();
     });
@@ -77,7 +77,7 @@ std::optional<std::string> edit_admin_config(const std::string& text, const Node
   const std::string list = captured(*line, nodes_option);
   Lines addresses = absl::StrSplit(list, absl::ByAnyChar(", \t"), absl::SkipEmpty());
   const auto is_listed = [&](const cluster::Node& node) {
-    return std::ranges::count(addresses, client_address(node)) > 0;
+    return std::ranges::contains(addresses, client_address(node));
   };
   if (is_listed(change.node) == change.is_added) return text;
   if (change.is_added && std::ranges::none_of(change.others, is_listed)) return std::nullopt;
@@ -95,7 +95,7 @@ std::optional<std::string> edit_prometheus_targets(const std::string& text, cons
   if (!change.is_added) std::erase_if(lines, [&](const auto& line) { return captured(line, target) == address; });
   if (std::ranges::any_of(lines, names_node) == change.is_added) return absl::StrJoin(lines, "\n");
   const auto last = std::find_if(lines.rbegin(), lines.rend(), [&](const std::string& line) {
-    return std::ranges::count(change.others, captured(line, target), http_address) > 0;
+    return std::ranges::contains(change.others, captured(line, target), http_address);
   });
   if (!change.is_added || last == lines.rend()) return std::nullopt;
   std::string added = last->substr(0, last->find('-')) + "- \"" + address + (last->ends_with('\r') ? "\"\r" : "\"");

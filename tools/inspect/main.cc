@@ -75,19 +75,19 @@ bool find_shards(Arguments& arguments) {
   const bool has_manifest = manifest && lmdb_store::posix_file_system().list(arguments.directory + "/manifest");
   for (int64_t id = 0; id <= highest; ++id) {
     const std::string name = std::to_string(id);
-    if (id == 0 || !has_manifest || std::ranges::count(*names, name) != 0 ||
-        std::ranges::count(manifest->missing, "shards/" + name + "/data.mdb") != 0)
+    if (id == 0 || !has_manifest || std::ranges::contains(*names, name) ||
+        std::ranges::contains(manifest->missing, "shards/" + name + "/data.mdb"))
       arguments.shards.push_back(static_cast<ShardId>(id));
   }
   return true;
 }
 
 int run(const std::vector<std::string_view>& words) {
-  if (std::ranges::count(words, "--version") > 0) {
+  if (std::ranges::contains(words, "--version")) {
     fmt::print("capstan-inspect {}\n", kCapstanVersion);
     return 0;
   }
-  const bool help = std::find(words.begin(), words.end(), "--help") != words.end();
+  const bool help = std::ranges::contains(words, "--help");
   Arguments arguments;
   const Command command = parse(words, arguments);
   if (command == nullptr) {

@@ -14,7 +14,7 @@ std::vector<std::string_view> command_groups() {
   std::vector<std::string_view> groups;
   for (const RedisGroup& group : kRedisGroups) groups.push_back(group.name);
   for (const CommandSpec* const spec : all_commands()) {
-    if (std::ranges::count(groups, spec->group) == 0) groups.push_back(spec->group);
+    if (!std::ranges::contains(groups, spec->group)) groups.push_back(spec->group);
   }
   return groups;
 }

@@ -30,7 +30,7 @@ std::string share_of(std::string_view RedisGroup::*own) {
   for (const RedisGroup& group : kRedisGroups) {
     for (const std::string_view names : {group.of_both, group.*own}) {
       for (const std::string_view name : split_at(names, " ")) {
-        if (name.empty() || name.find('|') != name.npos) continue;
+        if (name.empty() || name.contains('|')) continue;
         ++all;
         present += find_full_name(name) != nullptr;
       }

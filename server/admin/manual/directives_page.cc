@@ -104,7 +104,7 @@ void write_explanation(Markdown& page, const std::vector<ConfigLine>& lines) {
 void write_block(Markdown& page, const std::vector<ConfigLine>& lines) {
   std::vector<const Directive*> directives;
   for (const ConfigLine& line : lines) {
-    if (line.directive != nullptr && std::ranges::count(directives, line.directive) == 0)
+    if (line.directive != nullptr && !std::ranges::contains(directives, line.directive))
       directives.push_back(line.directive);
   }
   if (directives.empty()) return write_explanation(page, lines);
@@ -152,7 +152,7 @@ void write_directives_without_effect(Markdown& page) {
   page.table({"Directive", "Accepted", "Instead"});
   for (const Directive& directive : refusing_directives()) {
     std::vector<std::string> values = absl::StrSplit(std::string(directive.harmless), ' ', absl::SkipEmpty());
-    if (std::ranges::count(values, directive.initial) == 0)
+    if (!std::ranges::contains(values, directive.initial))
       values.emplace(values.begin(), directive.initial.empty() ? R"("")" : directive.initial);
     page.row({code(directive.name), directive.has(kHidden) ? "none" : code(absl::StrJoin(values, "`, `")),
               directive.advice});

@@ -87,7 +87,7 @@ std::string escaped(std::string_view plain) {
   bool is_code = false;
   for (const char c : plain) {
     if (c == '`') is_code = !is_code;
-    if (!is_code && kSpecial.find(c) != std::string_view::npos) text += '\\';
+    if (!is_code && kSpecial.contains(c)) text += '\\';
     text += c;
   }
   return text;

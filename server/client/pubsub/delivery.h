@@ -2,9 +2,8 @@
 // that created it may use it.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
 #include <cstddef>
+#include <functional>
 #include <memory>
 
 namespace capstan {
@@ -13,7 +12,7 @@ struct Delivery {
   unsigned awaited = 0;  // confirmations
   size_t receivers = 0;
   bool done = false;
-  absl::AnyInvocable<void(size_t receivers)> on_done;
+  std::move_only_function<void(size_t receivers)> on_done;
 
   void confirm(size_t more_receivers = 0) {
     receivers += more_receivers;

@@ -62,7 +62,7 @@ void TrackingRelay::receive(unsigned node, ShardId shard, std::span<const std::s
 
 // Notices are lost with a link. On a new link, a read may have left before this worker has subscribed again.
 void TrackingRelay::link_changed(unsigned node) {
-  if (std::find(nodes_.begin(), nodes_.end(), node) == nodes_.end()) nodes_.push_back(node);
+  if (!std::ranges::contains(nodes_, node)) nodes_.push_back(node);
   for (const auto& shard : host_.executor().shards()) shard->notices().set_subscribed(node + 1, false);
   if (!subscribed_ || host_.executor().shards().empty()) return;
   send_subscriptions(node);

@@ -69,7 +69,7 @@ Outcome acl_setuser(Call& call) {
 
 Outcome acl_deluser(Call& call) {
   const std::vector<std::string> names(call.args.begin() + 2, call.args.end());
-  if (std::find(names.begin(), names.end(), acl::kDefaultUser) != names.end())
+  if (std::ranges::contains(names, acl::kDefaultUser))
     return reply_error(call, "ERR The 'default' user cannot be removed");
   const auto deleted = std::make_shared<int64_t>();
   const auto edit = [names, deleted](acl::Users& users) {

@@ -228,7 +228,7 @@ class WaitForSettling : public Waiting {
 
   void ask(ShardId shard) {
     const auto on_reply = [this](Task& done, std::string_view error) {
-      if (error.find(kLostWritesError) != error.npos) return end();
+      if (error.contains(kLostWritesError)) return end();
       if (!error.empty()) return ask(done.shard);
       if (--unsettled_shards_ == 0) end();
     };

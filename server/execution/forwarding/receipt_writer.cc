@@ -45,9 +45,9 @@ void hash_keys(const CommandSpec& spec, std::span<const std::string_view> words,
 
 // Leaves out the sources of commands such as COPY and SUNIONSTORE.
 void hash_changed_keys(const CommandSpec& spec, std::span<const std::string_view> words, KeyHashes& hashes) {
-  if (spec.key_use.find("RO") == std::string_view::npos) return hash_keys(spec, words, hashes);
+  if (!spec.key_use.contains("RO")) return hash_keys(spec, words, hashes);
   for (const UsedKey& key : used_keys(spec, words)) {
-    if (std::ranges::count(key.use, "RO") == 0) hashes.push_back(hash64(key.name));
+    if (!std::ranges::contains(key.use, "RO")) hashes.push_back(hash64(key.name));
   }
 }
 

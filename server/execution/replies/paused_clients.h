@@ -54,7 +54,7 @@ class PausedClients {
 
   template <typename T>
   static void add_once(std::vector<T>& all, const T& one) {
-    if (std::ranges::find(all, one) == all.end()) all.push_back(one);
+    if (!std::ranges::contains(all, one)) all.push_back(one);
   }
 
   absl::flat_hash_map<uint64_t, Pause> pauses_;

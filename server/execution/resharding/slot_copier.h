@@ -34,7 +34,7 @@ class SlotCopier {
  private:
   using Step = TransferRequest::Step;
   using Stage = backup::TransferState::Stage;
-  using OnDone = absl::AnyInvocable<void(TransferReply&)>;
+  using OnDone = std::move_only_function<void(TransferReply&)>;
 
   const cluster::SlotTransfer& transfer() const { return *layout_.transfer; }
   TransferRequest request_for(ShardId shard, Step step) const;

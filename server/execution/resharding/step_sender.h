@@ -2,8 +2,6 @@
 // Belongs to the driver's worker.
 #pragma once
 
-#include <absl/functional/any_invocable.h>
-
 #include <cstdint>
 #include <functional>
 #include <string>
@@ -16,7 +14,7 @@ namespace capstan {
 class StepSender {
  public:
   // Gets nullptr if the step has failed, or its outcome is unknown.
-  using OnReply = absl::AnyInvocable<void(TransferReply*)>;
+  using OnReply = std::move_only_function<void(TransferReply*)>;
 
   // `client` outlives the object. `go_on` is called after every reply.
   StepSender(BranchClient& client, std::function<void()> go_on) : client_(client), go_on_(std::move(go_on)) {}

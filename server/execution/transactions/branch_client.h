@@ -15,8 +15,8 @@ namespace capstan {
 
 class BranchClient {
  public:
-  using OnReply = absl::AnyInvocable<void(BranchReply)>;
-  using OnBytes = absl::AnyInvocable<void(std::string_view)>;
+  using OnReply = std::move_only_function<void(BranchReply)>;
+  using OnBytes = std::move_only_function<void(std::string_view)>;
 
   explicit BranchClient(const ExecutorHost& host) : host_(host) {}
 

@@ -42,7 +42,7 @@ bool ScriptGroup::claim(const CommandSpec& spec, Router::Words words, size_t mem
   return true;
 }
 
-void ScriptGroup::start(absl::AnyInvocable<void()> script) {
+void ScriptGroup::start(std::move_only_function<void()> script) {
   resume(scripts_.emplace_back(members_, std::move(script)));
 }
 

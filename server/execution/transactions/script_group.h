@@ -22,7 +22,7 @@ class ScriptGroup {
   // result.
   bool admit(const PlannedCommand& command);
   // Runs the latest member, which is a script, until it waits or ends.
-  void start(absl::AnyInvocable<void()> script);
+  void start(std::move_only_function<void()> script);
   // Runs rounds until all scripts have ended, and empties the group. Returns false if the transaction has failed.
   bool finish();
 
@@ -34,7 +34,7 @@ class ScriptGroup {
 
  private:
   struct Script {
-    Script(size_t number, absl::AnyInvocable<void()> body) : member(number), fiber(std::move(body)) {}
+    Script(size_t number, std::move_only_function<void()> body) : member(number), fiber(std::move(body)) {}
     size_t member;
     Fiber fiber;
   };

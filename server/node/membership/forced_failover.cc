@@ -39,7 +39,7 @@ Error still_reachable(const std::string& lost, const std::string& from) {
 std::vector<std::string> survivors_of(const Settings& settings) {
   std::vector<std::string> survivors{settings.cluster->me};
   for (const std::string& name : *settings.forced_survivors) {
-    if (std::ranges::count(survivors, name) == 0) survivors.push_back(name);
+    if (!std::ranges::contains(survivors, name)) survivors.push_back(name);
   }
   return survivors;
 }
@@ -169,7 +169,7 @@ ForcedFailover::ForcedFailover(Node& node, cluster::PeerLinks& links, MapAgent& 
 void ForcedFailover::tick() {
   constexpr int64_t kRoundMs = 50;
   if (!is_running_ || open_calls_ > 0 || monotonic_ms() < asked_ms_ + kRoundMs || node_.shutting_down()) return;
-  const auto survives = [this](const cluster::MapNode& node) { return std::ranges::count(survivors_, node.name) > 0; };
+  const auto survives = [this](const cluster::MapNode& node) { return std::ranges::contains(survivors_, node.name); };
   if (std::ranges::all_of(agent_.map()->nodes, survives)) return finish();
   if (reports_.empty()) return ask_survivors();
   const Result<> ended = end_round();
@@ -204,7 +204,7 @@ void ForcedFailover::ask_survivors() {
 Result<> ForcedFailover::check_reports() const {
   for (const auto& [name, report] : reports_) {
     for (const std::string& peer : report.connected) {
-      if (std::ranges::count(survivors_, peer) == 0) return still_reachable(peer, name);
+      if (!std::ranges::contains(survivors_, peer)) return still_reachable(peer, name);
     }
   }
   for (const std::string& name : survivors_) {

@@ -84,7 +84,7 @@ Result<> fill_in(Settings& settings, const ClusterMap& map, const std::string& o
   if (self.zone.empty() && map.find(self.name) != nullptr) self.zone = map.find(self.name)->zone;
   if (!self.host.empty()) return {};
   const auto is_wildcard = [](const std::string& address) {
-    return address.find('*') != std::string::npos || address[0] == '-' || address == "0.0.0.0" || address == "::";
+    return address.contains('*') || address[0] == '-' || address == "0.0.0.0" || address == "::";
   };
   self.host = settings.bind.size() == 1 && !is_wildcard(settings.bind[0]) ? settings.bind[0] : own_host;
   self.port = settings.main_port();

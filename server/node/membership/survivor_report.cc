@@ -89,7 +89,7 @@ void SurvivorReporter::visit_replicas() {
       if (map == nullptr || !map->shards.contains(shard->id())) continue;
       const cluster::ShardPlacement& placed = map->shards.at(shard->id());
       const bool exists = placed.find(me) != nullptr && shard->founded_as() == placed.find(me)->peer_id(disk);
-      shard->set_coordinates(map->epoch != epoch && exists && std::ranges::count(placed.coordinators(), me) > 0);
+      shard->set_coordinates(map->epoch != epoch && exists && std::ranges::contains(placed.coordinators(), me));
       if (map->epoch == epoch)
         (*parts)[worker.index()][shard->id()] = exists ? ReplicaPosition::of(*shard) : ReplicaPosition();
     }

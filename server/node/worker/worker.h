@@ -32,7 +32,7 @@ struct ShardResources;
 
 class Worker {
  public:
-  using Callback = absl::AnyInvocable<void(Worker&)>;
+  using Callback = std::move_only_function<void(Worker&)>;
   static constexpr int64_t kTickMs = 100;
 
   Worker(Node& node, unsigned index, SettingsSnapshot settings, const ShardResources& resources);

@@ -110,7 +110,7 @@ int struct_pack(lua_State* lua) {
 // The size of c0 is the previous result, which it replaces.
 size_t size_in_data(lua_State* lua, const StructField& field, std::string_view data, bool has_results) {
   if (field.code == 's') {
-    if (data.find('\0') == data.npos) luaL_error(lua, "unfinished string in data");
+    if (!data.contains('\0')) luaL_error(lua, "unfinished string in data");
     return data.find('\0') + 1;
   }
   if (field.code != 'c' || field.size != 0) return field.size;

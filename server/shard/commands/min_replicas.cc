@@ -52,7 +52,7 @@ uint32_t MinReplicas::count_good_replicas(absl::FunctionRef<bool(std::string_vie
   absl::InlinedVector<std::string_view, 8> nodes;
   for (const consensus::Member& member : group.configuration().members()) {
     if (member.id != group.self() && is_good_replica(*shard_.member, member.id, heard_since) && is_alive(member.node) &&
-        std::find(nodes.begin(), nodes.end(), member.node) == nodes.end())
+        !std::ranges::contains(nodes, member.node))
       nodes.push_back(member.node);
   }
   return static_cast<uint32_t>(nodes.size());

@@ -18,7 +18,7 @@ class RecordObservers {
 
   // Does nothing if the observer is listed already. It must live as long as the shard makes or applies records.
   void add(RecordObserver& observer) {
-    if (std::find(observers_.begin(), observers_.end(), &observer) == observers_.end()) observers_.push_back(&observer);
+    if (!std::ranges::contains(observers_, &observer)) observers_.push_back(&observer);
   }
   // Call it once per loop iteration.
   void drop_idle() {

@@ -90,7 +90,7 @@ std::string PrivateServer::logged(std::string_view text) const {
   std::string found;
   std::ifstream log(log_path_);
   for (std::string line; std::getline(log, line);) {
-    if (line.find(text) != line.npos) found = line;
+    if (line.contains(text)) found = line;
   }
   return found;
 }

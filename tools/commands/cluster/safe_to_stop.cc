@@ -52,7 +52,7 @@ NodeView view_node(const ConnectionOptions& address, const Json& id) try {
     if (info["health_critical"].find(problem) != std::string::npos) view.flaw = "has the problem " + problem;
   }
   for (const auto& [field, value] : info) {
-    if (field.starts_with("journal") && value.find("disk_full=1") != std::string::npos) view.flaw = "has a full disk";
+    if (field.starts_with("journal") && value.contains("disk_full=1")) view.flaw = "has a full disk";
   }
   return view;
 } catch (const ConnectionError& error) {
@@ -107,7 +107,7 @@ class StopCheck {
     const auto link = [this](const std::string& from, const std::string& to) {
       return views_[from].info["peer_" + to];
     };
-    const auto is_down = [](const std::string& state) { return state.find("link=up") == std::string::npos; };
+    const auto is_down = [](const std::string& state) { return !state.contains("link=up"); };
     std::vector<std::string> neighbours;
     for (const auto& [name, view] : views_) {
       if (name != node() && !is_down(link(name, node()))) neighbours.push_back(name);

@@ -14,7 +14,7 @@ namespace {
 bool is_wrong_option(std::string_view error) {
   error = error.substr(0, error.find(kTlsFilesNote));
   const auto signs = {"needs TLS", "does not speak TLS", "certificate", "unknown ca", "protocol error"};
-  return std::any_of(signs.begin(), signs.end(), [&](const char* sign) { return error.find(sign) != error.npos; });
+  return std::any_of(signs.begin(), signs.end(), [&](const char* sign) { return error.contains(sign); });
 }
 
 }  // namespace
@@ -47,7 +47,7 @@ void FailoverConnection::discover_nodes() {
   const OtherNodes others = other_nodes(*server_, nodes_[current_]);
   if (!others.usable) return;
   for (const ConnectionOptions& node : others.announced) {
-    if (std::ranges::count(nodes_, node.address(), &ConnectionOptions::address) == 0) nodes_.push_back(node);
+    if (!std::ranges::contains(nodes_, node.address(), &ConnectionOptions::address)) nodes_.push_back(node);
   }
 }
 

@@ -66,7 +66,7 @@ FailoverConnection::FailureHandler wait_forever(const char* side) {
     // An outage begins with a closed connection, and only a later attempt finds a refused certificate.
     thread_local std::set<std::string> logged;
     if (first) logged.clear();
-    if ((first || error.find(kTlsFilesNote) != std::string::npos) && logged.insert(error).second)
+    if ((first || error.contains(kTlsFilesNote)) && logged.insert(error).second)
       log_feed_event(std::string("waiting for the ") + side + ": " + error);
   };
 }

@@ -49,7 +49,7 @@ ConnectionOptions OptionFile::choose_node(const ConnectionOptions& options) cons
   if (app_.count("--host") > 0) first.host = options.host;
   if (app_.count("--port") > 0) first.port = options.port;
   if (nodes_.size() == 1 || app_.count("--host") + app_.count("--port") > 0 ||
-      std::ranges::count(kWithoutDefaultNode, app_.get_subcommands().front()->get_name()) > 0)
+      std::ranges::contains(kWithoutDefaultNode, app_.get_subcommands().front()->get_name()))
     return first;
   for (const std::string& node : nodes_) {
     ConnectionOptions probe = options.at(node);
@@ -78,9 +78,9 @@ void OptionFile::apply_line(const std::string& line) {
     if (nodes_.empty()) nodes_ = std::move(nodes);
     return;
   }
-  const bool is_path = std::ranges::count(kPaths, name) > 0;
+  const bool is_path = std::ranges::contains(kPaths, name);
   // The message quotes nothing, because the line may be a password.
-  if (value.empty() || (!is_path && std::ranges::count(kOthers, name) == 0))
+  if (value.empty() || (!is_path && !std::ranges::contains(kOthers, name)))
     throw std::runtime_error("expected a connection option or key-file, without dashes, and its value");
   CLI::App* const owner = name == "key-file" ? app_.get_subcommands().front() : &app_;
   CLI::Option* const option = owner->get_option_no_throw("--" + name);

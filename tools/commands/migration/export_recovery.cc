@@ -60,7 +60,7 @@ Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& a
   Report report{true, Json::object(), "The source keeps no changes for " + printable(address) + ".\n"};
   if (!details)
     add_warning(report, "this source cannot tell whether that address has matched; see capstan-admin status");
-  if (!details || std::ranges::count(details->subscribers, name) != 0) return report;
+  if (!details || std::ranges::contains(details->subscribers, name)) return report;
   std::vector<std::string> others;
   for (const std::string& other : details->subscribers) {
     if (other.starts_with(backup::kExportSubscriberPrefix))

@@ -40,9 +40,7 @@ std::string export_name(const ConnectionOptions& target) {
 // The feed of an earlier release omits the elements that the end of a type conflict makes visible. A node that is down
 // now fails the cut-over.
 void ExportSource::require_current_release() {
-  const auto lacks_export = [](const std::string& info) {
-    return info.find("export_lag_seconds") == std::string::npos;
-  };
+  const auto lacks_export = [](const std::string& info) { return !info.contains("export_lag_seconds"); };
   bool is_older = lacks_export(connection.call({"INFO", "backup"}));
   ask_each_node(connection)({"INFO", "backup"},
                             [&](const std::string& info) { return is_older |= lacks_export(info); });
@@ -95,7 +93,7 @@ void ExportSource::require_unused(const std::string& name, const std::string& ru
   for (const auto& [noted_name, text] : details->cut_over_notes) {
     if (!noted_name.starts_with(backup::kExportSubscriberPrefix)) continue;
     if (text == write_count && !is_fenced) return;
-    const bool has_ended = std::ranges::count(details->subscribers, noted_name) == 0;
+    const bool has_ended = !std::ranges::contains(details->subscribers, noted_name);
     has_note |= noted_name == name || text.starts_with(run_id + ' ') || (follows && has_ended);
   }
   if (!has_note) return;

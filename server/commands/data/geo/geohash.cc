@@ -245,7 +245,7 @@ absl::InlinedVector<GeohashRange, 9> cover(const GeoArea& area) {
     const uint64_t hash = move(middle, east, north).hash();
     const GeohashRange range{hash << bits_below, (hash + 1) << bits_below};
     // At the first level, east is west.
-    if (std::ranges::find(ranges, range) == ranges.end()) ranges.push_back(range);
+    if (!std::ranges::contains(ranges, range)) ranges.push_back(range);
   }
   return ranges;
 }

@@ -61,7 +61,7 @@ bool parse_limit(Call& call, size_t index, SortOptions& options) {
 
 bool parse_by(Call& call, std::string_view pattern, SortOptions& options) {
   options.by = pattern;
-  if (pattern.find(kPlace) == std::string_view::npos) {
+  if (!pattern.contains(kPlace)) {
     options.sorted = false;
   } else if (!is_reachable(call, pattern)) {
     refuse_pattern(call, "BY");
