@@ -41,8 +41,9 @@ constexpr std::array kLibraryRules{
     LibraryRule{LibrarySign::kNameStartsWith, "ioredis-cluster(", Quirk::kAsksRandomSeeds},
 
     // The cluster client of redis-rs sends READONLY to every node, in case a command is later routed to a replica.
-    // ioredis and Redisson do so for replicas. They send no name there, and are recognised by their handshakes.
+    // ioredis and Redisson do so for replicas. Where they send no name, they are recognised by their handshakes.
     LibraryRule{LibrarySign::kLibraryStartsWith, "redis-rs", Quirk::kSendsReadOnlyUnasked},
+    LibraryRule{LibrarySign::kLibraryStartsWith, "ioredis", Quirk::kSendsReadOnlyUnasked},
 
     // node-redis ignores an error for CLIENT SETINFO, and then sends the application's commands. Beyond maxclients its
     // connection is closed instead, so that it keeps them queued.
@@ -69,7 +70,7 @@ constexpr std::array kResendRules{
 };
 
 bool matches_library_rule(const LibraryRule& rule, std::string_view text) {
-  if (rule.sign == LibrarySign::kNameContains) return text.find(rule.text) != std::string_view::npos;
+  if (rule.sign == LibrarySign::kNameContains) return text.contains(rule.text);
   return rule.sign == LibrarySign::kNameIs ? text == rule.text : text.starts_with(rule.text);
 }
 
@@ -113,8 +114,15 @@ void ClientLibrary::note_info(std::string_view attribute, std::string_view value
   }
 }
 
-// Redisson sends no name, and ends its handshake with READONLY and PING.
+void ClientLibrary::note_readonly() {
+  sent_readonly_ = true;
+  follows_unnamed_readonly_ = !has_library_name_;
+}
+
 bool ClientLibrary::reveals_unasked_readonly(std::string_view command) {
+  // ioredis 6 sends READONLY before its name and its ready check.
+  if (sent_readonly_ && has(Quirk::kSendsReadOnlyUnasked)) return true;
+  // Redisson sends no name, and ends its handshake with READONLY and PING.
   return std::exchange(follows_unnamed_readonly_, false) && same_word(command, "ping");
 }
 

@@ -46,7 +46,7 @@ class ClientLibrary {
   void note_info_command(std::span<const std::string_view> words);
   // The arguments of CLIENT SETINFO.
   void note_info(std::string_view attribute, std::string_view value, bool on_port_of_cluster_clients);
-  void note_readonly() { follows_unnamed_readonly_ = !has_library_name_; }
+  void note_readonly();
   // Call it for each command after READONLY. Returns true if the command shows that the library has sent it unasked.
   bool reveals_unasked_readonly(std::string_view command);
   // The connection's new name, which may be empty.
@@ -58,6 +58,7 @@ class ClientLibrary {
   uint16_t timeout_ms_ = 0;      // 0: the library does not resend after a timeout
   uint16_t resends_since_ = 0;   // the first major version that does
   bool has_library_name_ = false;
+  bool sent_readonly_ = false;
   bool follows_unnamed_readonly_ = false;
   bool sent_early_info_ = false;
 };

@@ -15,10 +15,10 @@ namespace {
 // (commands/admin/info.cc), but goes on after NOPERM.
 bool is_allowed_greeting(const Session& session, std::string_view name, const CommandSpec& spec,
                          std::span<const std::string_view> words) {
-  constexpr std::string_view kGreetings[] = {"auth", "client", "command", "hello", "quit", "select"};
+  constexpr std::string_view kGreetings[] = {"auth", "client", "command", "hello", "quit", "readonly", "select"};
   if (spec.is(kNamesLibrary)) return !ClientLibrary::has(words[3], Quirk::kIgnoresNamingErrors);
   if (name == "info") return session.has(kStranger) || AccessControl::allows(session, spec, words);
-  return std::ranges::count(kGreetings, name) > 0;
+  return std::ranges::contains(kGreetings, name);
 }
 
 }  // namespace

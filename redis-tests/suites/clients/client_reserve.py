@@ -31,7 +31,7 @@ def test_applications_are_refused(context):
         run(holder, "ACL SETUSER app on >secret ~* &* +@all -@admin")
         for line in lines:
             with server.connect() as client:
-                run(client, "AUTH app secret; HELLO 3; SELECT 1; CLIENT SETNAME app; COMMAND COUNT")
+                run(client, "AUTH app secret; HELLO 3; READONLY; SELECT 1; CLIENT SETNAME app; COMMAND COUNT")
                 assert info(client, "clients")["connected_clients"] == "1"
                 assert send(client, line)[0].raw == REFUSAL and client.is_closed(), line
         assert silent.read().raw == REFUSAL and silent.is_closed()
