@@ -161,8 +161,8 @@ class UnitTestsTest(WithReport):
     def test_the_listing_has_targets_and_labels(self):
         (self.folder / "resp").mkdir()
         (self.folder / "resp/CTestTestfile.cmake").write_text(
-            'add_test([=[resp/a_test]=] "/a b/bin/resp-tests" "--run_test=a_test")\n'
-            'set_tests_properties([=[resp/a_test]=] PROPERTIES  DISABLED "FALSE" LABELS "resp;quick" COST "1")\n')
+            'add_test("resp/a_test" "/a b/bin/resp-tests" "--run_test=a_test")\n'
+            'set_tests_properties("resp/a_test" PROPERTIES  DISABLED "FALSE" LABELS "resp;quick" COST "1")\n')
         [test] = unit_tests.listed_in(Build(self.folder, []))
         self.assertEqual(test, unit_tests.UnitTest("resp/a_test", "bin/resp-tests", ["resp", "quick"]))
         self.assertTrue(test.matches(["other", "sp/*_t"]))

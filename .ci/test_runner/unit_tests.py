@@ -16,7 +16,7 @@ TIMEOUT_S = 1200  # for each of CAPSTAN_RUNS
 SLOWEST_TESTS = 10
 
 # CTest's own listing leaves out the executables that are not built yet, so this module reads CMake's files.
-ENTRY = re.compile(r'^add_test\([=\[]*(?P<name>[^\] ]+)[\]=]* "(?P<executable>[^"]+)".*'
+ENTRY = re.compile(r'^add_test\("(?P<name>[^"]+)" "(?P<executable>[^"]+)".*'
                    r'(?:\nset_tests_properties\(.* LABELS "(?P<labels>[^"]*)")?', re.MULTILINE)
 
 

@@ -473,7 +473,7 @@ def test_a_pattern_selects_tests(context):
     os.symlink(os.path.join(ROOT, ".ci"), here.path(".ci"))
     with open(here.path("build/release/CTestTestfile.cmake"), "w", encoding="ascii") as file:
         for name, program in (("sample/good_test", "true"), ("sample/bad_test", "false")):
-            file.write('add_test([=[%s]=] "%s")\n' % (name, shutil.which(program)))
+            file.write('add_test("%s" "%s")\n' % (name, shutil.which(program)))
     said = here.succeeds("test", "sample/good", "bad_options_*_up")
     assert "entry.py::bad_options_of_up" in said and said.endswith("\n0 skipped, 2 passed, 0 failed\n"), said
     assert here.refuses("test", "sample/").endswith("\n0 skipped, 1 passed, 1 failed\n")
