@@ -42,7 +42,7 @@ def clang_tidy_findings(**files):
         for path, text in paths.items():
             (root / path).write_text(text)
         (root / "compile_commands.json").write_text(json.dumps([
-            {"directory": folder, "file": f"{root}/{path}", "command": f"clang++ -std=c++23 -c {root}/{path}"}
+            {"directory": folder, "file": f"{root}/{path}", "command": f"clang++-22 -std=c++23 -c {root}/{path}"}
             for path in paths]))
         return clang_tidy.findings(root, root, paths, exempt={"base/exempt.cc"})
 

@@ -60,7 +60,7 @@ def write_unit_tests(here, build):
             labels = ";".join([library, *marks])
             here.program(library + "-tests", 'echo "$1" >>' + here.path("events"))
             for name in names:
-                file.write(f'add_test([=[server/{name}]=] "{here.root}/stubs/{library}-tests" {build}/{name})\n')
+                file.write(f'add_test("server/{name}" "{here.root}/stubs/{library}-tests" {build}/{name})\n')
                 file.write(f'set_tests_properties(server/{name} PROPERTIES LABELS "{labels}")\n')
 
 
@@ -127,7 +127,7 @@ def test_sanitize_runs_the_unit_tests_of_its_own_build(context):
 
 def test_debug_builds_and_runs_only_the_matching_tests(context):
     here = sample_tree(context)
-    here.program("cmake", 'echo "cmake $*"')
+    here.cmake('echo "cmake $*"')
     said = here.succeeds("test", "--debug", "server/d_test")
     assert re.findall(r"cmake --build (\S+) .*--target (.*)", said) == [("build/debug", "bin/server-tests")], said
     assert "-DCMAKE_BUILD_TYPE=Debug" in pathlib.Path(here.path("build/debug.configure.log")).read_text()
@@ -140,7 +140,7 @@ def test_debug_builds_and_runs_only_the_matching_tests(context):
 
 def configured_tree(context):
     here = sample_tree(context)
-    here.program("cmake", 'case "$1" in -S) echo configure >>events;; esac')
+    here.cmake('case "$1" in -S) echo configure >>events;; esac')
     folder = pathlib.Path(here.path("build/release"))
     (folder / "build.ninja").touch()
     (folder / "CMakeCache.txt").write_text(
@@ -168,7 +168,7 @@ def test_a_folder_is_configured_again_for_other_values(context):
 def test_a_finding_of_the_linters_ends_ci_before_any_build(context):
     here = sample_tree(context)
     pathlib.Path(here.path(".ci/tidy.py")).write_text("print('9 passed, 1 failed')")
-    here.program("cmake", "echo cmake >>events")
+    here.cmake("echo cmake >>events")
     done = run_ci(here)
     assert done.returncode == 1 and done.stdout.endswith("\n9 passed, 1 failed\n"), done
     assert not os.path.exists(here.path("events"))
@@ -184,7 +184,7 @@ def test_a_build_that_fails_in_the_background_ends_ci_at_once(context):
     here = sample_tree(context)
     pathlib.Path(here.path("redis-tests/suites/sample.py")).write_text(ENDLESS_SUITE)
     os.mkfifo(here.path("started"))
-    here.program("cmake", 'case "$*" in *"--target all") cat started >events; echo "a.cc: error"; exit 1;; esac')
+    here.cmake('case "$*" in *"--target all") cat started >events; echo "a.cc: error"; exit 1;; esac')
     done = run_ci(here)
     assert done.returncode == 1 and done.stdout.endswith("\n10 passed, 1 failed\n"), done
     assert "\na.cc: error\n" in done.stdout, done
@@ -194,7 +194,7 @@ def test_a_build_that_fails_in_the_background_ends_ci_at_once(context):
 def test_an_earlier_result_does_not_hide_a_failed_build(context):
     here = sample_tree(context)
     here.succeeds("test")
-    here.program("cmake", 'case "$*" in *simulation-tests*) exit 1;; esac')
+    here.cmake('case "$*" in *simulation-tests*) exit 1;; esac')
     assert here.refuses("test").endswith(" passed, 1 failed\n")
 
 
