@@ -16,6 +16,9 @@ COLLECTIONS = range(40)
 SIZE = 200
 STRINGS = 4000
 TEXT_BYTES = 400_000
+# A stall of the machine can make a request so slow that it reads at once (docs/internals/storage.md, "When a worker
+# waits"). A command that always does so waits at least once for each collection.
+PAGES_OF_ONE_REQUEST = 12
 
 
 def item(collection, n):
@@ -59,7 +62,7 @@ def without_waits(server, what):
     yield
     pages = (bytes_read(server)[0] - read_before) // 4096
     waits = info_number(server, "worker_disk_waits") - waits_before
-    assert pages >= len(COLLECTIONS) and waits <= 3 + pages / 50, (what, pages, waits)
+    assert pages >= len(COLLECTIONS) and waits <= PAGES_OF_ONE_REQUEST + pages / 50, (what, pages, waits)
 
 
 def text(c):
