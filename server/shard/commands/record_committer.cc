@@ -74,7 +74,7 @@ bool RecordCommitter::is_still_closing() const {
   return {&log, level, by_write};
 }
 
-[[gnu::flatten]] OpenRecord RecordCommitter::begin(Level level, int64_t now_ms, bool by_write) {
+OpenRecord RecordCommitter::begin(Level level, int64_t now_ms, bool by_write) {
   close_shared_record();
   return begin_at(level, now_ms, by_write, std::nullopt);
 }
@@ -90,7 +90,7 @@ void RecordCommitter::end_group() {
   shares_records_ = false;
 }
 
-[[gnu::flatten]] OpenRecord RecordCommitter::begin_shared(int64_t now_ms, bool by_write) {
+OpenRecord RecordCommitter::begin_shared(int64_t now_ms, bool by_write) {
   const SharedRecord& shared = shard_.member->shared();
   return begin_at(Level::kStrong, now_ms, by_write, shared.is_open() ? std::optional(shared.head().hlc) : std::nullopt);
 }
