@@ -12,6 +12,10 @@ if ! command -v micromamba >/dev/null; then
   exit 1
 fi
 folder=$(realpath -m "$1")
+if [[ $folder == *[[:space:]]* ]]; then
+  echo "$0: this compiler cannot link from a folder with a space in its path: $folder" >&2
+  exit 2
+fi
 machine=$(uname -m)
 
 create() {  # environment, packages…
@@ -20,7 +24,7 @@ create() {  # environment, packages…
 
 # conda-forge's compiler has a system root of its own. The wrapper makes it use Debian's headers and libraries.
 wrap_compiler() {  # name, program
-  printf '#!/bin/sh\nexec %q --sysroot=/ "$@"\n' "$folder/gcc/bin/$machine-conda-linux-gnu-$2" >"$folder/bin/$1"
+  printf '#!/bin/bash\nexec %q --sysroot=/ "$@"\n' "$folder/gcc/bin/$machine-conda-linux-gnu-$2" >"$folder/bin/$1"
   chmod +x "$folder/bin/$1"
 }
 
