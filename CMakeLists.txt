@@ -40,7 +40,7 @@ list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER ${fast_memory})
 set(CMAKE_CXX_FLAGS_RELEASE "-O3 -DNDEBUG")
 add_compile_options(-Wall -Wextra -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers -fno-omit-frame-pointer)
 add_compile_options(-Wno-cpp)  # Debian's Abseil includes <ciso646>, which has a #warning
-# Its assertions, which NDEBUG removes, use uintptr_t without including a header for it.
+# Abseil's assertions, which NDEBUG removes, use uintptr_t without including a header for it.
 add_compile_options("$<$<NOT:$<CONFIG:Release>>:SHELL:-include stdint.h>")
 # ARM's defaults differ from x86-64's, and replicas on both must compute the same results.
 add_compile_options(-fsigned-char -ffp-contract=off)

@@ -36,8 +36,6 @@ void delay_spreading(Actor& actor, const SimulatedNode& from) {
     actor.cluster().stall_one_way(from, actor.cluster().any_node(actor.random()), 15 * consensus::kMillisecond);
 }
 
-bool contains(const std::string& text, const std::string& part) { return text.contains(part); }
-
 }  // namespace
 
 // ---- expiry
@@ -128,7 +126,7 @@ static void option_shows_a_weak_write(Actor& actor, const std::string& option) {
   const Commands read = on_any_path(random, words);
   const SimulatedReply reply = actor.await(actor.send(reader, read, of_read));
   if (reply.failed()) return;
-  actor.expect(contains(reply.bytes, "member"), option + " shows a weak write",
+  actor.expect(reply.bytes.contains("member"), option + " shows a weak write",
                describe_commands(write) + " through " + writer.node.name + ", then " + of_read.to_string() + ' ' +
                    describe_commands(read) + " through " + reader.node.name);
 }
@@ -164,7 +162,7 @@ void waits_take_one_job(Actor& actor) {
   SimulatedReply reply = actor.await(waiting);
   if (reply.refused() || reply.uncertain()) reply = actor.call_once(pop, id);
   const std::string promise = "a wait with an ID takes its job once";
-  actor.expect(contains(reply.bytes, "first"), promise, describe_commands({pop}) + " is answered " + reply.bytes);
+  actor.expect(reply.bytes.contains("first"), promise, describe_commands({pop}) + " is answered " + reply.bytes);
   const std::string repeated = actor.call_once(pop, id).bytes;
   actor.expect(repeated == reply.bytes, promise, "the repetition is answered " + repeated);
   actor.expect(actor.call_once({"llen", queue}, {}).bytes == ":1\r\n", promise, queue);
@@ -193,7 +191,7 @@ void tracking_skips_own_writes(Actor& actor) {
   const Commands write = on_any_path(actor.random(), {"mset", own, "v", actor.name("none"), "v"});
   if (actor.await(actor.send(client, write)).failed()) return;
   actor.sleep(30);
-  const auto names_key = [&own](const std::string& push) { return contains(push, own); };
+  const auto names_key = [&own](const std::string& push) { return push.contains(own); };
   actor.expect(std::ranges::none_of(client.pushes, names_key), "NOLOOP hides a client's own write",
                describe_commands(write));
 }
