@@ -32,13 +32,22 @@ def test_it_gives_up_its_shards_until_the_priority_returns(context):
     def leaders():
         return [fields(shard)["leader"] for shard in node.call("CAPSTAN", "SHARDS").plain()]
 
+    def others_lead():
+        return all(leader and leader != node.name for leader in leaders())
+
+    def handover_is_refused():
+        leader = leaders()[0]
+        return leader and b"replica-priority 0" in cluster[leader].call("CAPSTAN", "TRANSFER", 0, node.name).value
+
     configure(node, "replica-priority", 0)
-    wait_for(lambda: all(leaders()) and node.name not in leaders(), "others lead all shards", DEADLINE_S)
-    assert b"replica-priority 0" in cluster[leaders()[0]].call("CAPSTAN", "TRANSFER", 0, node.name).value
+    wait_for(others_lead, "others lead all shards", DEADLINE_S)
+    # The leader learns the priority by gossip. Until then it hands over, and gets the shard back.
+    wait_for(handover_is_refused, "the leader refuses a handover", DEADLINE_S, 0.2)
+    wait_for(others_lead, "others lead all shards again", DEADLINE_S)
     assert cluster.insist(node, "SET", "k", "v").value == b"OK"
     configure(node, "slave-priority", 1)
     cluster.place_leaders()
-    assert node.name in leaders()
+    wait_for(lambda: node.name in leaders(), "it leads again", DEADLINE_S)
 
 
 def test_it_leads_when_no_other_can(context):
