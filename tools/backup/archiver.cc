@@ -204,7 +204,6 @@ void Archiver::archive(int64_t interval_ms) {
       write_segment();
       if (caught_up) subscription_.release_retired();
       subscription_.renew(segment_.complete_ms, shards());
-      poll();  // a source of release 35fb935 would lose the unread renewal in a restart, which is a gap
       due_ms = monotonic_ms() + interval_ms;
     }
     subscription_.renew_if_due(segment_.complete_ms, shards());  // the lease may be shorter than the interval

@@ -20,26 +20,17 @@ Message parse_feed_reply(const std::string& reply) {
 
 FeedClient::FeedClient(Transport transport, AskEachNode ask_each_node)
     : transport_(std::move(transport)), ask_each_node_(std::move(ask_each_node)) {
-  learn_table();
+  table_ = current_table();
 }
 
 // --- the slot table
-
-void FeedClient::learn_table() {
-  table_ = current_table();
-  routing_keys_.assign(is_resharded(table_) ? 0 : table_.size(), "");
-  for (uint32_t found = 0, candidate = 0; found < routing_keys_.size(); ++candidate) {
-    const std::string key = std::to_string(candidate);
-    found += std::exchange(routing_keys_[table_.shard_of(slot_of(key))], key).empty();
-  }
-}
 
 // The nodes adopt a new table one after another.
 void FeedClient::with_current_table(const std::function<void()>& step) {
   constexpr int kAttempts = 600;
   for (int attempt = 1;; ++attempt) {
     try {
-      learn_table();
+      table_ = current_table();
       return step();
     } catch (const TableChanged&) {
       if (attempt == kAttempts) throw;
@@ -55,10 +46,6 @@ void FeedClient::require_table(const SlotTable& table, ShardId shard) {
 
 // --- commands
 
-std::string FeedClient::address_of(ShardId shard) const {
-  return shard < routing_keys_.size() ? routing_keys_[shard] : '#' + std::to_string(shard);
-}
-
 std::string FeedClient::call(const char* subcommand, ShardId shard, std::vector<std::string> arguments) {
   return call_at(subcommand, address_of(shard), std::move(arguments));
 }
@@ -66,30 +53,21 @@ std::string FeedClient::call(const char* subcommand, ShardId shard, std::vector<
 std::string FeedClient::call_at(const char* subcommand, const std::string& address,
                                 std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), {"CHANGEFEED", subcommand, address});
-  while (true) {
-    try {
-      return transport_(arguments);
-    } catch (const ReplyError& error) {
-      if (error.is(ErrorKind::kNoSuchShard)) throw TableChanged();
-      const auto key = std::ranges::find(routing_keys_, arguments[2]);
-      if (key == routing_keys_.end() || !error.is(ErrorKind::kResharded)) throw;
-      arguments[2] = '#' + std::to_string(key - routing_keys_.begin());
-      routing_keys_.clear();
-    }
+  try {
+    return transport_(arguments);
+  } catch (const ReplyError& error) {
+    if (error.is(ErrorKind::kNoSuchShard)) throw TableChanged();
+    throw;
   }
 }
 
-// The empty key lies in shard 0, and every release accepts it.
+// The empty key lies in shard 0.
 StatusReply FeedClient::status_reply(const std::string& address) {
   return parse_feed_reply<StatusReply>(call_at("STATUS", address, {}));
 }
 
-// An earlier release answers that the number of arguments is wrong.
-std::optional<FeedDetails> FeedClient::details(ShardId shard) try {
-  return from_bytes<FeedDetails>(call("STATUS", shard, {"DETAILS"}));
-} catch (const ReplyError& error) {
-  if (!error.is(ErrorKind::kInvalid, ErrorKind::kUnsupported)) throw;
-  return std::nullopt;
+FeedDetails FeedClient::details(ShardId shard) {
+  return parse_feed_reply<FeedDetails>(call("STATUS", shard, {"DETAILS"}));
 }
 
 // A leader that has joined or had a state transfer lacks the changes from before that.
@@ -142,7 +120,7 @@ std::optional<Frame> FeedClient::read_other_replica(ShardId shard, const FeedCur
   return found;
 }
 
-Clock FeedClient::replica_clock(const Transport& node, ShardId shard) const {
+Clock FeedClient::replica_clock(const Transport& node, ShardId shard) {
   const std::string reply =
       node({"CONSISTENCY", "LOCAL", "CHANGEFEED", "HISTORY", address_of(shard), to_bytes(FeedCursor())});
   return parse_feed_reply<Frame>(reply).next.clock;

@@ -55,8 +55,7 @@ class FeedClient {
   // Throws TableChanged if the shard has been deleted.
   std::string call(const char* subcommand, ShardId shard, std::vector<std::string> arguments);
   FeedStatus status(ShardId shard) { return status_reply(address_of(shard)).feed; }
-  // Returns nullopt if the node or the shard's leader runs an earlier release.
-  std::optional<FeedDetails> details(ShardId shard);
+  FeedDetails details(ShardId shard);
   bool is_retired(ShardId shard) { return status_reply(address_of(shard)).is_retired; }
   // Throws FeedGap if no replica that answers has the next changes.
   Frame read(ShardId shard, const FeedCursor& cursor, SlotRange slots = {});
@@ -67,12 +66,11 @@ class FeedClient {
   // Splits and merges wait for as long as this is called often. A failover or a pause can still let one through.
   void delay_handovers(const SlotTable& table);
   // The clock of one node's replica, which may have weak writes that the leader lacks.
-  Clock replica_clock(const Transport& node, ShardId shard) const;
+  static Clock replica_clock(const Transport& node, ShardId shard);
   void promote() { transport_({"CAPSTAN", "PROMOTE"}); }
 
  private:
-  void learn_table();
-  std::string address_of(ShardId shard) const;
+  static std::string address_of(ShardId shard) { return '#' + std::to_string(shard); }
   std::string call_at(const char* subcommand, const std::string& address, std::vector<std::string> arguments);
   StatusReply status_reply(const std::string& address);
   Frame read_leader(ShardId shard, const FeedCursor& cursor, SlotRange slots);
@@ -82,8 +80,6 @@ class FeedClient {
   Transport transport_;
   AskEachNode ask_each_node_;
   SlotTable table_;
-  // By shard. Earlier releases need them, and a resharded cluster takes only ids.
-  std::vector<std::string> routing_keys_;
   int64_t delayed_ms_ = 0;
 };
 

@@ -38,15 +38,6 @@ void wait_for_installation(FeedClient& target) {
     interruptible_sleep(std::chrono::milliseconds(20));
 }
 
-// Returns false if the target's release has no staged copies.
-bool prepare_staging(FeedClient& target) try {
-  wait_for_installation(target);
-  return true;
-} catch (const ReplyError& error) {
-  if (!error.is(ErrorKind::kUnsupported)) throw;
-  return false;
-}
-
 void store_queue(ShardLoader& loader) { loader.is_staging() ? loader.stage_queue() : loader.commit(true); }
 
 // Shard 0 comes last, because its record decides for all. The cursors show afterwards that this copy was installed.
@@ -103,8 +94,6 @@ std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size,
     if (load) load(slots, time_ms, changes);
     if (needs_size) size.add(slots, changes);
     held.add(slots, changes);
-    Decoder in(changes);
-    for (Change change; change.decode(in);) prepared.swaps_databases |= is_swap(change);
   };
   const Rehearsal rehearsal =
       rehearse(store, prepared.plan, restore_phase(progress, load ? "loading: " : "verifying: "), measure);
@@ -135,7 +124,10 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
   if (!request.replace) require_empty(target);
   if (request.may_read_once && !request.needs_size && prepared.plan.backup.error.empty()) {
     bool reads_once = false;
-    target.with_current_table([&] { reads_once = prepare_staging(target) && !holds_data(target); });
+    target.with_current_table([&] {
+      wait_for_installation(target);
+      reads_once = !holds_data(target);
+    });
     if (reads_once) return prepared;
   }
   while (const auto span = verify_and_measure(catalog.store(), request.needs_size, prepared, progress)) {
@@ -153,11 +145,8 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
   prepared.is_verified = true;
   target.with_current_table([&] {
     if (!request.replace) require_empty(target);  // clients may have written meanwhile
-    const bool is_current_release = prepare_staging(target);
-    if (prepared.swaps_databases && !is_current_release)
-      throw std::runtime_error(
-          "the data has been through SWAPDB, which the target does not know; upgrade all its nodes");
-    prepared.staged = is_current_release && holds_data(target);
+    wait_for_installation(target);
+    prepared.staged = holds_data(target);
   });
   return prepared;
 }

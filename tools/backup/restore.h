@@ -21,7 +21,6 @@ struct PreparedRestore {
   bool staged = false;              // the target keeps its data until all of the new data is stored beside it
   tools::MemoryEstimate size = {};  // empty unless the request needs it
   uint64_t held_ttls = 0;
-  bool swaps_databases = false;
   int64_t time_ms = 0;       // of the state that the plan gives
   bool is_verified = false;  // otherwise restore() verifies the files, and sets the time and the warning
 };

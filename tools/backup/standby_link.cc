@@ -41,16 +41,12 @@ StandbyStatus unfenced_status(FeedClient& target, ShardId shard, const Log& log)
 }
 
 // Also waits until the shard has installed any copy that it was given.
-StandbyStatus settled_status(FeedClient& target, ShardId shard, const Log& log) try {
+StandbyStatus settled_status(FeedClient& target, ShardId shard, const Log& log) {
   while (true) {
     StandbyStatus status = unfenced_status(target, shard, log);
     if (!status.state.copy.is_handed_over()) return status;
     interruptible_sleep(kStandbyPollInterval);
   }
-} catch (const ReplyError& error) {
-  if (!error.is(ErrorKind::kUnsupported)) throw;
-  throw std::runtime_error(
-      "the target runs an older release, which cannot follow this link safely; upgrade all its nodes first");
 }
 
 // Whether the changes empty a database, or start a load such as an import.

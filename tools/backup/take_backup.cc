@@ -57,9 +57,9 @@ uint64_t source_bytes(const JsonTransport& commands) try {
     bool is_complete = true;
     for (const tools::Json& row : commands({"CAPSTAN", "SHARDS"})) {
       const tools::Json shard = tools::to_object(row);
-      if (!shard.contains("bytes")) return 0;  // an earlier release
-      is_complete &= shard["bytes"].is_number();
-      if (shard["bytes"].is_number()) sum += shard["bytes"].get<uint64_t>();
+      const tools::Json& bytes = shard.at("bytes");
+      is_complete &= bytes.is_number();
+      if (bytes.is_number()) sum += bytes.get<uint64_t>();
     }
     if (is_complete || attempt == kAttempts) return sum;
     interruptible_sleep(std::chrono::milliseconds(100));
@@ -265,8 +265,6 @@ Backup take_backup(FeedClient& source, const JsonTransport& commands, ObjectStor
 void announce_backup(FeedClient& source, const Backup& backup) try {
   source.call("SUBSCRIBE", 0, {std::string(kLastBackupNote), "NOTE", std::to_string(backup.manifest.finished_ms)});
 } catch (const std::runtime_error& error) {
-  if (is_reply_error(error, ErrorKind::kInvalid) || is_reply_error(error, ErrorKind::kUnsupported))
-    return;  // an earlier release
   tools::print_warning("the source has not recorded the time of backup " + backup.id + ": " + error.what());
 }
 

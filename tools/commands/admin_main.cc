@@ -53,6 +53,11 @@ constexpr Subcommand kSubcommands[] = {
     {"safe-to-stop", "Wait until a node can be stopped without losing a majority", define_safe_to_stop},
 };
 
+// The documented users of the first six lack INFO, and the attempt would appear in ACL LOG. Either side of `compare`
+// may be a Redis, and its own INFO checks both.
+constexpr std::string_view kWithoutReleaseCheck[] = {"changes",   "hot-keys",      "large-keys", "leave",
+                                                     "rebalance", "slow-commands", "compare"};
+
 void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.set_help_flag("--help", "Show this help");
   app.set_help_all_flag("--help-all", "Show the options of all subcommands too");
@@ -163,6 +168,7 @@ int run(int argc, char** argv) {
     return report_usage(app, error);
   }
   hide_passwords(app, {argv + 1, argv + argc});
+  options.server.checks_release = !std::ranges::contains(kWithoutReleaseCheck, app.get_subcommands()[0]->get_name());
   const auto& [action, prints_json_lines] = actions.at(app.get_subcommands().front());
   options.json &= !prints_json_lines;
   return run_action(action, options, app.got_subcommand("init") ? nullptr : &file);

@@ -19,14 +19,6 @@ bool concerns_all_keys(const ReplyError& error) {
          error.is(ErrorKind::kUnauthenticated, ErrorKind::kLoading, ErrorKind::kRedirected, ErrorKind::kUnsupported);
 }
 
-// A node of an earlier release does not report it in INFO, and its user need not have CONFIG.
-bool is_redirect_port(ServerConnection& server, std::map<std::string, std::string>& info, int port) {
-  if (info.contains("on_redirect_port")) return info["on_redirect_port"] == "1";
-  const std::optional<Json> pair = server.try_call({"CONFIG", "GET", "redirect-port"});
-  if (pair) return to_object(*pair).value("redirect-port", "") == std::to_string(port);
-  return info["cluster_enabled"] == "1" && info["tcp_port"] != std::to_string(port);
-}
-
 }  // namespace
 
 std::string_view Reply::field(std::string_view name) const {
@@ -50,11 +42,11 @@ ComparedServer::ComparedServer(const ConnectionOptions& options) try
     const std::optional<int64_t> database = name.starts_with("db") ? parse_integer(name.substr(2)) : std::nullopt;
     if (database && !is_capstan_) databases_.push_back(*database);
   }
-  if (is_capstan_ && is_redirect_port(connection_, info, options.port))
+  if (is_capstan_ && info["on_redirect_port"] == "1")
     throw std::runtime_error(options.address() + " is a redirect port, which lists only some keys; use the plain port");
   if (is_capstan_) {
     connection_.call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(timeout_ms_ / 2)});
-    error_of({"CONSISTENCY", "LITERAL"});  // earlier releases refuse it, and do not need it
+    error_of({"CONSISTENCY", "LITERAL"});  // release 0.8 refuses it, and does not need it
     cluster_ = cluster_identity(options);
   }
   error_of({"CLIENT", "NO-TOUCH", "ON"});  // keeps the order of eviction, where the server and the ACL allow it

@@ -8,7 +8,7 @@
 namespace capstan::tools {
 namespace {
 
-// An earlier release ignores maxmemory, and so does data that it has created.
+// Data that release 0.1 has created ignores maxmemory until the limit is confirmed.
 bool ignores_maxmemory(ServerConnection& server) try {
   return server.info("memory")["maxmemory_unconfirmed_shards"] != "0";
 } catch (const ReplyError& error) {

@@ -15,7 +15,7 @@ enum class ErrorKind : uint8_t {
   kKeyDenied,  // the user may run the command, but not on this key
   kUnauthenticated,
   kUnsupported,  // the server, or a node of an earlier release, lacks the command or one of its options
-  kUpgrading,    // the command becomes available once the cluster has agreed on a newer protocol
+  kUpgrading,    // a new cluster of 0.8 has not agreed on its protocol version yet
   kLoading,
   kTooManyClients,
   kReadOnly,
@@ -28,7 +28,6 @@ enum class ErrorKind : uint8_t {
   kNoScript,
   kOtherTransfer,  // another split or merge is running
   kNoSuchShard,
-  kResharded,   // the command must name its shard by id
   kGap,         // the feed no longer has the next changes
   kOlderState,  // the reader's cursor is ahead of the feed
   kOtherCluster,

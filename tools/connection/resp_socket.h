@@ -25,7 +25,8 @@ struct ConnectionOptions {
   std::string password;
   std::shared_ptr<TlsFiles> tls;  // nullptr: plain
   int timeout_s = 10;
-  std::string unix_socket;  // if set, it replaces the host and the port
+  std::string unix_socket;      // if set, it replaces the host and the port
+  bool checks_release = false;  // the server is a Capstan, and ServerConnection asks for its release
 
   std::string address() const;
   // The same options for "host:port" or "[IPv6]:port".

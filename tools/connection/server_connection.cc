@@ -1,8 +1,11 @@
 #include "tools/connection/server_connection.h"
 
+#include <mutex>
+#include <set>
 #include <sstream>
 
 #include "base/ids.h"
+#include "base/number_text.h"
 
 namespace capstan::tools {
 namespace {
@@ -18,6 +21,19 @@ Json reply_to_json(const resp::Reply& reply, int depth = 0) {
   return elements;
 }
 
+// Redis and Valkey have no capstan_version.
+void require_supported_release(const std::map<std::string, std::string>& info, const std::string& address) {
+  constexpr int64_t kOldestMinor = 8;
+  const auto field = info.find("capstan_version");
+  if (field == info.end() || !field->second.starts_with("0.")) return;
+  const std::string& version = field->second;
+  if (parse_integer(version.substr(2, version.find('.', 2) - 2)).value_or(kOldestMinor) >= kOldestMinor) return;
+  const std::string release = version == "0.1.0" ? "0.1, 0.2 or 0.3" : version;  // all three report 0.1.0
+  throw std::runtime_error(address + " runs Capstan " + release +
+                           ", and this capstan-admin needs 0.8 or later. Use that release's own capstan-admin, or "
+                           "upgrade the server");
+}
+
 }  // namespace
 
 ServerConnection::ServerConnection(const ConnectionOptions& options) : socket_(options) {
@@ -26,6 +42,21 @@ ServerConnection::ServerConnection(const ConnectionOptions& options) : socket_(o
   } else if (!options.password.empty()) {
     call({"AUTH", options.password});
   }
+  if (options.checks_release) check_release_once();
+}
+
+// Only INFO names the release. A server that refuses INFO counts as supported.
+void ServerConnection::check_release_once() {
+  static std::mutex mutex;
+  static std::set<std::string> checked;
+  if (const std::scoped_lock lock(mutex); checked.contains(socket_.address())) return;
+  try {
+    info("server");
+  } catch (const ReplyError& error) {
+    if (error.is(ErrorKind::kUnauthenticated, ErrorKind::kTooManyClients)) throw;  // the server may have hung up
+  }
+  const std::scoped_lock lock(mutex);
+  checked.insert(socket_.address());
 }
 
 Json ServerConnection::call(const std::vector<std::string>& command) { return std::move(call_together({command})[0]); }
@@ -71,6 +102,7 @@ std::map<std::string, std::string> ServerConnection::info(const std::string& sec
       fields[line.substr(0, colon)] = line.substr(colon + 1);
     }
   }
+  require_supported_release(fields, socket_.address());
   return fields;
 }
 

@@ -16,7 +16,7 @@ using Json = nlohmann::ordered_json;
 
 class ServerConnection {
  public:
-  // Connects and authenticates.
+  // Connects and authenticates. With `checks_release`, the first connection to an address also calls info().
   explicit ServerConnection(const ConnectionOptions& options);
 
   // Throws ReplyError for an error reply.
@@ -27,6 +27,7 @@ class ServerConnection {
   std::vector<Json> call_together(const std::vector<std::vector<std::string>>& commands);
   // For a command that replies an array of maps.
   Json call_for_rows(const std::vector<std::string>& command);
+  // Throws if the fields show a Capstan release that this tool does not support.
   std::map<std::string, std::string> info(const std::string& section);
   // Returns nullopt if the server does not know the directive.
   std::optional<std::string> config(const std::string& directive);
@@ -40,6 +41,8 @@ class ServerConnection {
   void set_timeout(int seconds) { socket_.set_timeout(seconds); }
 
  private:
+  void check_release_once();
+
   RespSocket socket_;
 };
 

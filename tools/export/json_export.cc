@@ -76,8 +76,7 @@ using backup::ElementImage;
 // The feed has the whole document for other names, unless release 0.4 has written it.
 std::string member_path(std::string_view name) {
   if (!json::is_portable_name(name))
-    throw NeedsNewCopy("no path can name the JSON member \"" + std::string(name.substr(0, 100)) +
-                       "\", so all nodes of the source need an upgrade");
+    throw NeedsNewCopy("no path can name the JSON member \"" + std::string(name.substr(0, 100)) + '"');
   return '$' + json::member_step(name);
 }
 

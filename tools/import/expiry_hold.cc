@@ -93,10 +93,9 @@ uint64_t release_keys(WritePipeline& target, const Names& keys, const HeldRanges
   return held.size();
 }
 
-// A client of an online merge has replaced the hash, or its shard's leader is of a release without field TTLs.
+// A client of an online merge has replaced the hash.
 bool has_no_field_ttls(const resp::Reply& reply) {
-  return reply.is_error() &&
-         ReplyError(reply.text).is(ErrorKind::kWrongType, ErrorKind::kUnsupported, ErrorKind::kInvalid);
+  return reply.is_error() && ReplyError(reply.text).is(ErrorKind::kWrongType);
 }
 
 struct HashScan {

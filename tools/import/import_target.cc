@@ -24,7 +24,7 @@ uint64_t read_directive(ServerConnection& server, const std::string& name) {
   return std::stoull(server.config(name).value_or(""));
 }
 
-// The user may not run the command, or this node or the shard's leader does not have it.
+// The user may not run the command, or the server does not have it.
 bool is_unavailable(const ReplyError& error) { return error.is_denial() || error.is(ErrorKind::kUnsupported); }
 
 // The most bytes that fit the memory of one request. There is no limit if the user may not ask.
@@ -39,9 +39,9 @@ uint64_t max_request_bytes(ServerConnection& server) try {
 
 // Without the mark, nothing would keep clients away from incomplete data.
 [[noreturn]] void refuse_unmarked(const ReplyError& cause) {
-  throw std::runtime_error(std::string("cannot mark the target as incomplete (") + cause.what() + "). " +
-                           (cause.is_denial() ? "Grant the user ~* +rdb.import +rdb.imports +rdb.check +rdb.usage"
-                                              : "Upgrade all its nodes first"));
+  throw std::runtime_error(
+      std::string("cannot mark the target as incomplete (") + cause.what() + ")" +
+      (cause.is_denial() ? ". Grant the user ~* +rdb.import +rdb.imports +rdb.check +rdb.usage" : ""));
 }
 
 }  // namespace
@@ -72,12 +72,12 @@ ImportTarget::ImportTarget(const ConnectionOptions& options)
 
 void ImportTarget::connect(std::optional<ServerConnection>& connection) const {
   connection.emplace(options_).call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900)});
-  // Earlier releases refuse the command, and take all arguments literally anyway.
+  // Release 0.8 refuses the command, and takes all arguments literally anyway.
   connection->socket().send_command({"CONSISTENCY", "LITERAL"});
   connection->socket().read_reply();
 }
 
-// A cluster that has just started needs a moment to agree on its protocol version.
+// A cluster of 0.8 that has just started needs a moment to agree on its protocol version.
 void ImportTarget::read_unfinished() {
   const int64_t deadline_ms = monotonic_ms() + int64_t{options_.timeout_s} * 1000;
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
@@ -98,13 +98,13 @@ void ImportTarget::require_permission_for_marks() {
   if (!problem.empty()) refuse_unmarked(ReplyError(problem));
 }
 
-// The directive gives the table only until the first split or merge, but every release and user can read it.
+// The directive gives the table only until the first split or merge, but every user can read it.
 SlotTable ImportTarget::slot_table() {
   try {
     const std::string status = control().call({"CHANGEFEED", "STATUS", ""});
     if (const auto reply = from_bytes<backup::StatusReply>(status)) return reply->table();
   } catch (const ReplyError& error) {
-    if (!is_unavailable(error) && !error.is(ErrorKind::kUpgrading)) throw;
+    if (!is_unavailable(error)) throw;
   }
   const auto shards = read_directive(control(), "shards");
   if (shards < 1 || shards > kSlots) throw std::runtime_error("the target reports an invalid number of shards");
@@ -115,16 +115,12 @@ bool ImportTarget::has_keys() try { return ServerConnection(options_).count_keys
   return true;
 }
 
-// An earlier release takes no argument, and has noted no cut-over.
-std::vector<std::string> ImportTarget::changed_since_cut_over() try {
+std::vector<std::string> ImportTarget::changed_since_cut_over() {
   std::vector<std::string> sources;
   for (const Json& source : control().call({"RDB.IMPORTS", "CHANGED"})) {
     if (source.is_string()) sources.push_back(source);
   }
   return sources;
-} catch (const ReplyError& error) {
-  if (!error.is(ErrorKind::kInvalid, ErrorKind::kUnsupported)) throw;
-  return {};
 }
 
 // A transaction checks each command's name and permissions when it is queued.
@@ -166,9 +162,7 @@ void ImportTarget::reconnect() {
   connect(control_);
   connect(writer_);
   writer_->call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900), "IMPORT", id_});
-  // Lets the shards work in parallel. Earlier releases refuse the command, and do so anyway.
-  writer_->socket().send_command({"CONSISTENCY", "ORDER", "SHARD"});
-  writer_->socket().read_reply();
+  writer_->call({"CONSISTENCY", "ORDER", "SHARD"});  // lets the shards work in parallel
   pipeline_.emplace(writer_->socket());
 }
 

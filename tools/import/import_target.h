@@ -19,7 +19,7 @@ std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const
 
 class ImportTarget {
  public:
-  // Throws if the target cannot be marked: it is of an earlier release, or the user may not.
+  // Throws if the target cannot be marked, as when the user lacks the permission.
   explicit ImportTarget(const ConnectionOptions& options);
 
   const ConnectionOptions& options() const { return options_; }

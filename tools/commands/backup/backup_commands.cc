@@ -72,7 +72,7 @@ Report run_prune(const GlobalOptions& options, const BackupArguments& arguments)
   return pruning_report(prune(*open_store(arguments.location, false), arguments.retention, backup_progress(options)));
 }
 
-// Advice must not fail a backup that is complete. Earlier releases, and users without RDB.IMPORTS, get none.
+// Advice must not fail a backup that is complete. Users without RDB.IMPORTS get none.
 std::string import_warning(FeedEndpoint& source) {
   for (const ConnectionOptions& node : source.connection.nodes()) {
     try {
@@ -194,7 +194,7 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
     if (arguments.users.restore) users.emplace(*store, prepared.plan.backup, target, arguments.users.replace);
   };
   prepare(location.path.starts_with("s3://"));
-  const auto& [plan, warning, staged, size, held_ttls, swaps_databases, time_ms, is_verified] = prepared;
+  const auto& [plan, warning, staged, size, held_ttls, time_ms, is_verified] = prepared;
   if (!options.json && !staged)
     std::cerr << "The target answers LOADING until the restore is complete. If it is interrupted, run it again.\n";
   try {

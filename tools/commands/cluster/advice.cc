@@ -7,13 +7,13 @@
 namespace capstan::tools {
 namespace {
 
-// Takes the entries of CAPSTAN HISTORY, and returns each node's mean. The samples of earlier releases lack the field.
+// Takes the entries of CAPSTAN HISTORY, and returns each node's mean.
 std::map<std::string, int64_t> mean_order_waits(const Json& samples) {
   std::map<std::string, int64_t> waits;
   std::map<std::string, int64_t> counts;
   for (const Json& sample : samples) {
     const std::string node = sample.at("node").get<std::string>();
-    waits[node] += sample.value("order-wait-ms-per-second", int64_t{0});
+    waits[node] += sample.at("order-wait-ms-per-second").get<int64_t>();
     ++counts[node];
   }
   for (auto& [node, wait] : waits) wait /= counts[node];

@@ -21,7 +21,7 @@ std::string missing_nodes_text(const Json& survey) {
 std::optional<Json> fetch_health(ServerConnection& server) try {
   return call_survey(server, {"CAPSTAN", "HEALTH"});
 } catch (const ReplyError& error) {
-  if (error.is_denial() || error.is(ErrorKind::kUnsupported)) return std::nullopt;
+  if (error.is_denial()) return std::nullopt;
   throw;
 }
 

@@ -12,7 +12,7 @@ Json optional_survey(ServerConnection& server, const std::vector<std::string>& c
 // A line that names those nodes, or nothing.
 std::string missing_nodes_text(const Json& survey);
 
-// Returns nullopt if the server is of an earlier release, or the user lacks the permission.
+// Returns nullopt if the user lacks the permission.
 std::optional<Json> fetch_health(ServerConnection& server);
 // Each entry's message and remedy.
 std::string problems_text(const Json& entries);

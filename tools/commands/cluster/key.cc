@@ -33,7 +33,7 @@ Json sibling_rows(const Json& replicas) {
   return rows;
 }
 
-// Maps writers to "node (zone)". It is empty if the server is older, or the user lacks the permission.
+// Maps writers to "node (zone)". It is empty if the user lacks the permission.
 Json known_writers(ServerConnection& server) {
   Json names = Json::object();
   for (const Json& entry : optional_survey(server, {"CAPSTAN", "HEALTH", "WRITERS"})) {

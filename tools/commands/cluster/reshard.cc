@@ -75,7 +75,7 @@ bool Resharder::read_shards(ServerConnection& server) {
   shards_.clear();
   uint32_t covered = 0;
   for (const Json& row : rows_) {
-    if (row.value("bytes", Json()).is_null()) return false;
+    if (row.at("bytes").is_null()) return false;
     const std::string range = row.at("slots");
     const ShardId id = row.at("id");
     const SlotRange slots{static_cast<Slot>(std::stoi(range)),
@@ -100,7 +100,7 @@ void Resharder::wait_for_shards(bool until_idle) {
     is_known = read_shards(server);
     return is_known || ReshardClock::now() > deadline;
   });
-  if (!is_known) throw std::runtime_error("the size of a shard is unknown: its replicas are down, or not upgraded");
+  if (!is_known) throw std::runtime_error("the size of a shard is unknown: its replicas are down");
 }
 
 void Resharder::show_transfer(const Json& transfer) {

@@ -55,8 +55,8 @@ SampledTraffic::SampledTraffic(const ConnectionOptions& node, int seconds) : sec
   try {
     reply_ = call_survey(server, {"CAPSTAN", "TRAFFIC", std::to_string(seconds)});
   } catch (const ReplyError& error) {
-    if (!error.is_denial() && !error.is(ErrorKind::kUnsupported)) throw;
-    failure_ = error.is_denial() ? "the user may not run CAPSTAN TRAFFIC" : "the node lacks CAPSTAN TRAFFIC";
+    if (!error.is_denial()) throw;
+    failure_ = "the user may not run CAPSTAN TRAFFIC";
     return;
   }
   std::vector<uint64_t> by_slot(kSlots);
@@ -68,9 +68,7 @@ SampledTraffic::SampledTraffic(const ConnectionOptions& node, int seconds) : sec
 }
 
 std::string SampledTraffic::missing_text() const {
-  const char* const reason =
-      reply_.at("upgrading") == 1 ? " cannot be sampled until all nodes are upgraded" : " did not answer";
-  return reply_.at("missing").empty() ? "" : cell_text(reply_.at("missing")) + reason;
+  return reply_.at("missing").empty() ? "" : cell_text(reply_.at("missing")) + " did not answer";
 }
 
 std::string SampledTraffic::objection(uint64_t least_rate) const {

@@ -10,7 +10,7 @@ namespace capstan::tools {
 
 class SampledTraffic {
  public:
-  // Takes that long. With 0 seconds, an older server or a user without the permission, there is no sample.
+  // Takes that long. With 0 seconds, or a user without the permission, there is no sample.
   SampledTraffic(const ConnectionOptions& node, int seconds);
 
   const SlotLoad& load() const { return load_; }

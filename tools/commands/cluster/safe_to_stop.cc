@@ -1,6 +1,6 @@
 // capstan-admin safe-to-stop: waits until the other replicas of a node's shards are up to date.
 //
-// It asks every node directly, and only with commands of protocol version 2, so that it works during a rolling upgrade.
+// It asks every node directly, and only with commands that release 0.8 has, so that it works during a rolling upgrade.
 #include <algorithm>
 #include <iostream>
 #include <thread>
@@ -166,7 +166,7 @@ class StopCheck {
     if (own.is_null() || own.at("leader") != group.at("leader") || replica.at("active") != 1)
       return "is not in contact with the leader";
     const int64_t needed = first_commits_.emplace(group.at("id"), group.at("commit")).first->second;
-    const bool lags = replica.at("rebuilding") == 1 || replica.at("match") < needed || own.value("catching-up", 0) == 1;
+    const bool lags = replica.at("rebuilding") == 1 || replica.at("match") < needed || own.at("catching-up") == 1;
     return lags ? "is catching up" : "";
   }
 

@@ -25,7 +25,7 @@ void add_round_trips(ServerConnection& server, Json& nodes) {
   }
 }
 
-// A cluster in an upgrade has no map, and a single node of an earlier release refuses the command.
+// The command fails until the cluster has a map.
 Json current_moves(ServerConnection& server) {
   try {
     return server.call_for_rows({"CAPSTAN", "MOVES"});
@@ -78,7 +78,7 @@ Json zone_round_trips(ServerConnection& server) {
   return rows;
 }
 
-// Without CAPSTAN HEALTH, only the contacted node's view is known. An earlier release has no INFO health either.
+// Without the permission for CAPSTAN HEALTH, only the contacted node's view is known.
 Json basic_health(ServerConnection& server, const Json& nodes, const Json& shards) {
   Json entries = Json::array();
   const auto add = [&entries](const std::string& severity, const std::string& message) {
@@ -101,19 +101,11 @@ Json basic_health(ServerConnection& server, const Json& nodes, const Json& shard
   return {{"entries", entries}, {"missing", Json::array()}};
 }
 
-// Earlier releases lack the survey, and the user may lack the permission.
+// The user may lack the permission.
 Json fetch_setup(ServerConnection& server) try {
   return call_survey(server, {"CAPSTAN", "HEALTH", "SETUP"});
 } catch (const ReplyError&) {
   return {{"entries", Json::array()}, {"versions", Json::array()}};
-}
-
-// The first three releases all report 0.1.0, but each has added fields to INFO.
-std::string own_version(ServerConnection& server) {
-  std::map<std::string, std::string> info = server.info("default");
-  if (info["capstan_version"] != "0.1.0") return info["capstan_version"];
-  if (info.contains("health_critical")) return "0.3";
-  return info.contains("feed_loading") ? "0.2" : "0.1";
 }
 
 void add_versions(const Json& setup, const std::string& own, Json& nodes) {
@@ -157,7 +149,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
   const Json replication = replication_rows(activity);
   std::optional<Json> health = fetch_health(server);
   setup = fetch_setup(server);
-  const std::string version = own_version(server);
+  const std::string version = server.info("server")["capstan_version"];
   add_versions(setup, version, nodes);
   const bool is_basic = !health;
   if (is_basic) health = basic_health(server, nodes, shards);
@@ -179,8 +171,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
     text += "This is a single node.\nIt is healthy.\n";
   } else if (problems.empty()) {
     text += has_all_reports ? "The cluster is healthy.\n" : "The contacted node knows of no problem.\n";
-    if (is_basic)
-      text += "That is only the contacted node's view: it lacks CAPSTAN HEALTH, or the user may not run it.\n";
+    if (is_basic) text += "That is only the contacted node's view: the user may not run CAPSTAN HEALTH.\n";
     ok = !is_strict || (has_all_reports && !is_basic);
   }
   // A silent node would delay one more survey, and may itself be the reason why connections wait.

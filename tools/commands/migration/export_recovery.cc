@@ -50,19 +50,16 @@ Report finish_live_export(const GlobalOptions& options, const LiveExportOptions&
   return report;
 }
 
-// A source of release 0.4 cannot list its subscribers.
 Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {
   ExportSource source(options.server, arguments.source);
   const std::string name = export_name(arguments.target);
   const std::string address = arguments.target.address();
-  const std::optional<backup::FeedDetails> details = source.client.details(0);
+  const backup::FeedDetails details = source.client.details(0);
   source.cancel_subscription(name);
   Report report{true, Json::object(), "The source keeps no changes for " + printable(address) + ".\n"};
-  if (!details)
-    add_warning(report, "this source cannot tell whether that address has matched; see capstan-admin status");
-  if (!details || std::ranges::contains(details->subscribers, name)) return report;
+  if (std::ranges::contains(details.subscribers, name)) return report;
   std::vector<std::string> others;
-  for (const std::string& other : details->subscribers) {
+  for (const std::string& other : details.subscribers) {
     if (other.starts_with(backup::kExportSubscriberPrefix))
       others.push_back(other.substr(backup::kExportSubscriberPrefix.size()));
   }
@@ -71,7 +68,7 @@ Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& a
 }
 
 void check_fallback(const ConnectionOptions& cluster, const ConnectionOptions& redis) try {
-  ExportSource(cluster, {}).require_current_release();
+  ExportSource(cluster, {}).client.details(0);  // fails if the user may not read the feed
   ServerConnection server(redis);
   TargetStatus::read(server).require_no_eviction();
   TargetFeatures::probe(server);

@@ -2,30 +2,15 @@
 
 #include "tools/connection/printable.h"
 #include "tools/connection/same_cluster.h"
-#include "tools/import/import_target.h"
 
 namespace capstan::tools {
 namespace {
 
-// A cluster with nodes of release 0.4 answers only RDB.IMPORTS, which an export's user may be denied.
-std::vector<std::string> describe_imports(FeedEndpoint& source) {
+std::vector<std::string> describe_imports(backup::FeedClient& source) {
   std::vector<std::string> imports;
-  bool has_details = true;
-  source.client.with_current_table([&] {
-    for (const ShardId shard : source.client.slot_table().ids()) {
-      const std::optional<backup::FeedDetails> details = source.client.details(shard);
-      has_details &= details.has_value();
-      if (details) imports.insert(imports.end(), details->imports.begin(), details->imports.end());
-    }
+  source.with_current_table([&] {
+    for (const ShardId shard : source.slot_table().ids()) imports.append_range(source.details(shard).imports);
   });
-  if (has_details) return imports;
-  try {
-    for (const UnfinishedImport& each : unfinished_imports(source.connection.server(), "STRONG"))
-      imports.push_back(each.describe());
-  } catch (const ReplyError& error) {
-    throw std::runtime_error(std::string("cannot check that no import is running: ") + error.what() +
-                             ". Until all nodes are upgraded, the source's user needs +rdb.imports");
-  }
   return imports;
 }
 
@@ -35,16 +20,6 @@ bool has_link(const backup::TargetState& state) { return state.loader != 0 || !s
 
 std::string export_name(const ConnectionOptions& target) {
   return std::string(backup::kExportSubscriberPrefix) + target.address();
-}
-
-// The feed of an earlier release omits the elements that the end of a type conflict makes visible. A node that is down
-// now fails the cut-over.
-void ExportSource::require_current_release() {
-  const auto lacks_export = [](const std::string& info) { return !info.contains("export_lag_seconds"); };
-  bool is_older = lacks_export(connection.call({"INFO", "backup"}));
-  ask_each_node(connection)({"INFO", "backup"},
-                            [&](const std::string& info) { return is_older |= lacks_export(info); });
-  if (is_older) throw std::runtime_error("a live export needs all nodes of the cluster upgraded to this release");
 }
 
 void ExportSource::require_all_nodes() {
@@ -58,7 +33,7 @@ void ExportSource::require_all_nodes() {
 }
 
 void ExportSource::require_no_import() {
-  const std::vector<std::string> imports = describe_imports(*this);
+  const std::vector<std::string> imports = describe_imports(client);
   if (!imports.empty()) throw std::runtime_error(imports[0] + "; complete it, or run import --finish");
 }
 
@@ -85,15 +60,14 @@ void ExportSource::cancel_subscription(const std::string& name) { backup::Subscr
 // distrusts every target after a cut-over. A fenced source has nothing new even for an unchanged target.
 void ExportSource::require_unused(const std::string& name, const std::string& run_id, const std::string& write_count,
                                   bool follows) {
-  const std::optional<backup::FeedDetails> details = client.details(0);
-  if (!details) return print_warning("a source of release 0.4 cannot tell whether clients already use the target");
+  const backup::FeedDetails details = client.details(0);
   const backup::TargetState state = client.status(0).target;
   const bool is_fenced = state.role == backup::TargetState::Role::kStandby && !has_link(state);
   bool has_note = false;
-  for (const auto& [noted_name, text] : details->cut_over_notes) {
+  for (const auto& [noted_name, text] : details.cut_over_notes) {
     if (!noted_name.starts_with(backup::kExportSubscriberPrefix)) continue;
     if (text == write_count && !is_fenced) return;
-    const bool has_ended = !std::ranges::contains(details->subscribers, noted_name);
+    const bool has_ended = !std::ranges::contains(details.subscribers, noted_name);
     has_note |= noted_name == name || text.starts_with(run_id + ' ') || (follows && has_ended);
   }
   if (!has_note) return;
@@ -103,18 +77,16 @@ void ExportSource::require_unused(const std::string& name, const std::string& ru
 }
 
 void ExportSource::note_cut_over(const std::string& name, const std::string& write_count) {
-  const std::optional<backup::FeedDetails> details = client.details(0);
-  if (details && details->cut_over_notes.contains(name) && !write_count.empty())
+  if (client.details(0).cut_over_notes.contains(name) && !write_count.empty())
     client.call("SUBSCRIBE", 0, {name, "NOTE", write_count});
 }
 
 void ExportSource::write_note(const std::string& name, const std::string& text) {
-  if (client.details(0)) client.call("SUBSCRIBE", 0, {name, "NOTE", text});
+  client.call("SUBSCRIBE", 0, {name, "NOTE", text});
 }
 
 // The server checks the permission before the token, and a wrong token keeps the command from running.
 void ExportSource::check_fence() {
-  if (!client.details(0)) throw std::runtime_error("--fence needs all nodes of the source upgraded to this release");
   if (has_link(client.status(0).target))
     throw std::runtime_error("--fence cannot stop the writes of a standby; stop them at its source");
   try {

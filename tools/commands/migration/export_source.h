@@ -14,7 +14,6 @@ class ExportSource : public FeedEndpoint {
 
   // --- checks, which change nothing and throw
 
-  void require_current_release();
   // The cut-over asks every node for its weak writes.
   void require_all_nodes();
   // An import may be following the export's target, and has incomplete data until it ends.
@@ -26,7 +25,7 @@ class ExportSource : public FeedEndpoint {
   std::vector<std::string> failed_nodes();
   void cancel_subscription(const std::string& name);
 
-  // --- notes. A note has the target's ExportTarget::write_count() at the cut-over. A source of release 0.4 keeps none.
+  // --- notes. A note has the target's ExportTarget::write_count() at the cut-over.
 
   // Throws if an export has cut over to the target, which may have taken writes since.
   void require_unused(const std::string& name, const std::string& run_id, const std::string& write_count, bool follows);

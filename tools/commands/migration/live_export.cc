@@ -59,7 +59,6 @@ class LiveExport {
   // --- checks, which change nothing
 
   void check_both_sides() {
-    source_.require_current_release();
     source_.require_no_import();
     if (target_->features().is_capstan)
       source_.require_other_cluster(arguments_.target, !target_->position() && target_->has_data());

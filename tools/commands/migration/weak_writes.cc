@@ -33,7 +33,7 @@ void WeakWrites::ask(const ExportSource& source, ServerConnection& server) try {
     return server.call(command).get<std::string>();
   };
   for (const ShardId shard : table_.ids()) {
-    const Clock& clock = clocks_.emplace(shard, source.client.replica_clock(transport, shard))->second;
+    const Clock& clock = clocks_.emplace(shard, backup::FeedClient::replica_clock(transport, shard))->second;
     const auto fence = source.fence_indexes().find(shard);
     has_open_replica_ |= fence != source.fence_indexes().end() && clock.agreed() < fence->second;
   }
