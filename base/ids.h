@@ -25,18 +25,18 @@ using Database = uint8_t;
 inline constexpr Database kUserDatabases = 16;
 // Remembered results of STRONG ID (model: untouched by clear).
 inline constexpr Database kSessionDatabase = 16;
-// Stored Lua code (server/scripting/script_store.h). Written only from Capability::kScripts on.
+// Stored Lua code (server/scripting/script_store.h).
 inline constexpr Database kScriptDatabase = 17;
 inline constexpr Database kFunctionDatabase = 18;
 // The cluster map in shard 0. In every shard, its open transactions (server/eval/transaction_rows.h) and its part in
 // a split or merge (server/feed/transfer_state.h).
 inline constexpr Database kSystemDatabase = 19;
-// A shard's change feed subscribers and standby role (server/feed/feed_control.h). From Capability::kChangeFeed on.
+// A shard's change feed subscribers and standby role (server/feed/feed_control.h).
 inline constexpr Database kFeedDatabase = 20;
 // A copy that is being loaded, and the state of the load (server/feed/standby_store.h).
 inline constexpr Database kStagingDatabase = 21;
 inline constexpr Database kStandbyDatabase = 22;
-// Staged bulk writes (server/eval/bulk_format.h). From Capability::kBulkWrites on.
+// Staged bulk writes (server/eval/bulk_format.h).
 inline constexpr Database kBulkDatabase = 23;
 inline constexpr Database kDatabases = 24;
 

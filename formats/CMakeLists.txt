@@ -4,6 +4,7 @@ capstan_batch(capstan-formats rdb)
 capstan_batch(capstan-formats feed)
 capstan_batch(capstan-formats bloom)
 capstan_batch(capstan-formats protocol)
+capstan_mutable_sources(capstan-formats json/editor.cc)
 target_link_libraries(capstan-formats PUBLIC capstan-quorum capstan-resp capstan-base absl::btree absl::flat_hash_map
     PRIVATE PkgConfig::LZF ${RE2_LIBRARY} absl::base)
 

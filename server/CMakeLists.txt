@@ -41,10 +41,10 @@ capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipel
     execution/reads/follower_reads.cc execution/reads/max_age.cc execution/reads/read_grants.cc
     execution/admission.cc execution/request_order.cc execution/session_tracker.cc table/expired_removal.cc
     execution/local_replica.cc execution/timeouts.cc replication/transfer/rebuild_driver.cc shard/eviction/renewal_guard.cc
-    execution/transactions/command_planner.cc execution/transactions/coordinator.cc
+    execution/request_grouper.cc execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
     execution/resharding/transfer_driver.cc execution/resharding/transfer_reporter.cc
-    shard/quorums/home_replica.cc replication/group_member.cc replication/shared_record.cc
+    shard/quorums/home_replica.cc replication/group_member.cc replication/shared_record.cc replication/history/catch_up.cc
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
@@ -140,7 +140,7 @@ if(CAPSTAN_TESTS)
   capstan_batch(capstan-server-testing testing)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing capstan-quorum-oracle)
-  target_link_libraries(server-tests PRIVATE capstan-server-testing)
+  target_link_libraries(server-tests PRIVATE capstan-server-testing capstan-formats-mutants)
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz testing/fuzz)

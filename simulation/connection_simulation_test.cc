@@ -22,7 +22,7 @@ constexpr int kMilliseconds = 3000;
 
 const Plan kPlans[] = {
     {.pipelines = true, .scenarios = {scenarios::a_write_shows_earlier_ones, scenarios::reads_follow_writes}},
-    {.pipelines = true, .first_protocol = first_version(Capability::kRuns) - 1},
+    {.pipelines = true, .first_protocol = kOldestProtocol},
     {.scenarios = {scenarios::keys_expire_on_time, scenarios::keys_expire_during_a_script,
                    scenarios::fields_expire_during_a_script, scenarios::options_show_a_weak_write,
                    scenarios::timeouts_end_requests, scenarios::waits_take_one_job,
@@ -34,13 +34,11 @@ const Plan kPlans[] = {
 
 // Returns a plan for the mixed pipelines. Its features vary with the seed, independently of the number of nodes.
 Plan mixed_plan(uint64_t seed) {
-  constexpr ProtocolVersion kFirstProtocols[] = {kNewestProtocol, first_version(Capability::kOpenRuns) - 1,
-                                                 kNewestProtocol, first_version(Capability::kRuns) - 1};
   return {.pipelines = seed % 5 < 2,
           .scenarios = {scenarios::mixes_keep_the_released_orders, scenarios::mixes_keep_the_released_orders,
                         scenarios::mixes_keep_the_order_key},
           .order = PipelineOrder::kKey,
-          .first_protocol = kFirstProtocols[seed % 4],
+          .first_protocol = seed % 2 == 0 ? kNewestProtocol : kOldestProtocol,
           .notifies = seed % 7 < 3};
 }
 
@@ -65,7 +63,7 @@ void print(const Findings& sum) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
-  constexpr size_t kPromises = 41;
+  constexpr size_t kPromises = 39;
   Findings sum;
   with_new_seeds({.sanitized = 1, .usual = 9}, [&sum](uint64_t seed) { simulate(seed, sum); });
   print(sum);

@@ -8,6 +8,7 @@
 
 #include "base/mutant.h"
 #include "server/execution/forwarding/forwarder.h"
+#include "server/replication/history/catch_up.h"
 #include "simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -23,17 +24,12 @@ struct Setup {
   unsigned nodes = 3;
   uint32_t replicas = 3;
   uint64_t log_bytes = 0;
-  ProtocolVersion protocol = kNewestProtocol;
   consensus::Time fixed_delay = 0;  // with one, Raft messages keep their order with all others
   std::string_view host_name = "localhost";
 
   SimulatedCluster::Options options() const {
-    SimulatedCluster::Options all{.nodes = nodes,
-                                  .replicas = replicas,
-                                  .log_bytes = log_bytes,
-                                  .small_limits = log_bytes != 0,
-                                  .link_delays = 0,
-                                  .first_protocol = protocol};
+    SimulatedCluster::Options all{
+        .nodes = nodes, .replicas = replicas, .log_bytes = log_bytes, .small_limits = log_bytes != 0, .link_delays = 0};
     all.fixed_delay = fixed_delay;
     all.settings.shards = 2;
     all.settings.announce_hostname = host_name;
@@ -566,14 +562,6 @@ BOOST_FIXTURE_TEST_CASE(a_lost_write_is_uncertain_while_there_is_no_majority, Wo
   BOOST_TEST(across_crash({{"incr", a}}).starts_with("-UNCERTAIN"));
 }
 
-BOOST_AUTO_TEST_CASE(before_all_nodes_have_receipts_a_lost_write_is_uncertain) {
-  World w({.protocol = first_version(Capability::kReceipts) - 1});
-  const std::vector<std::string> replies = split_replies(w.across_crash({{"get", w.a}, {"incr", w.a}, {"get", w.a}}));
-  BOOST_TEST(replies.at(0).starts_with(kLostRead), replies[0]);
-  BOOST_TEST(replies.at(1).starts_with("-UNCERTAIN the shard's leader was lost"), replies[1]);
-  BOOST_TEST(replies.at(2) == "$1\r\n1\r\n");
-}
-
 // ---- LOCAL reads after a forwarded write
 
 BOOST_AUTO_TEST_CASE(a_follower_applies_a_write_before_it_passes_on_the_reply) {
@@ -671,17 +659,15 @@ BOOST_AUTO_TEST_CASE(a_returning_replica_hands_over_its_backlog_before_its_state
 
 BOOST_AUTO_TEST_CASE(commands_during_a_state_transfer_follow_the_replicas_own_writes) {
   // Otherwise its writes would spread while it asks the stalled node for its log history.
-  Setup setup = kDistant;
-  setup.protocol = first_version(Capability::kLogHistory) - 1;
+  const ActiveMutant without_history(CatchUpMutant::kUsesNoHistory);
   expect_rule(
       RebuildMutant::kForgetsOwnWrites, "exact", [](World& w) { return count_across_state_transfer(w, 40, kForGood); },
-      setup);
+      kDistant);
 }
 
 BOOST_AUTO_TEST_CASE(a_session_read_that_began_before_a_state_transfer_follows_the_replicas_own_writes) {
-  Setup setup = kDistant;
-  setup.protocol = first_version(Capability::kLogHistory) - 1;
-  World w(setup);
+  const ActiveMutant without_history(CatchUpMutant::kUsesNoHistory);
+  World w(kDistant);
   fall_behind_with_writes(w, 40, kForGood);
   Task read;
   read.consistency.level = Level::kLocal;

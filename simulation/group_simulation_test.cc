@@ -6,7 +6,9 @@
 #include <cstdlib>
 #include <string>
 
+#include "base/mutant.h"
 #include "base/random_testing.h"
+#include "server/replication/history/catch_up.h"
 #include "simulation/group_simulator.h"
 #include "simulation/simulation_scenarios.h"
 
@@ -28,7 +30,7 @@ void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = fal
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
   SimulatedCluster::Options options = GroupSimulator::options_of(seed);
   // With the log history, state transfers are rare.
-  if (Random(seed).chance(0.5)) options.first_protocol = first_version(Capability::kLogHistory) - 1;
+  const ActiveMutant history(Random(seed).chance(0.5) ? CatchUpMutant::kUsesNoHistory : CatchUpMutant::kNone);
   // Each replica is then its site's last copy.
   for (unsigned i = 0; !writers && options.nodes == options.replicas && i < options.nodes; ++i)
     options.zones.push_back("dc" + std::to_string(i));

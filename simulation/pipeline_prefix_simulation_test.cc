@@ -18,8 +18,8 @@ constexpr consensus::Time kMs = consensus::kMillisecond;
 constexpr const char* kIncrementScript = "return redis.call('incr', ARGV[1])";
 constexpr const char* kPublishScript = "return redis.call('publish', 'news', 'x')";
 
-SimulatedCluster::Options two_shards_with_leases(ProtocolVersion protocol) {
-  SimulatedCluster::Options options{.small_limits = false, .link_delays = 0, .first_protocol = protocol};
+SimulatedCluster::Options two_shards_with_leases() {
+  SimulatedCluster::Options options{.small_limits = false, .link_delays = 0};
   options.settings.shards = 2;
   options.settings.lease_reads = true;
   return options;
@@ -27,7 +27,7 @@ SimulatedCluster::Options two_shards_with_leases(ProtocolVersion protocol) {
 
 // Three nodes. `leader` leads the shard of key `a`, and `other` that of key `b`.
 struct World : SimulationObserver {
-  explicit World(ProtocolVersion protocol = kNewestProtocol) : cluster(1, two_shards_with_leases(protocol), *this) {
+  World() : cluster(1, two_shards_with_leases(), *this) {
     for (ShardId shard = 0; shard < 2; ++shard)
       BOOST_REQUIRE(cluster.step_until([&] { return cluster.homes(shard)[0]->member(shard)->serves(); }));
     BOOST_REQUIRE(&leader != &other);
@@ -71,13 +71,11 @@ void expect_rule(absl::FunctionRef<bool()> holds, Mutant mutant) {
 }
 
 // The leader loses its followers while its lease lasts, and then crashes.
-bool script_follows_uncommitted_write(bool is_forwarded) {
-  // With a receipt, a forwarded script is decided in the log of the earlier write anyway.
-  World world(is_forwarded ? first_version(Capability::kReceipts) - 1 : kNewestProtocol);
-  const SimulatedNode& entry = is_forwarded ? world.third : world.leader;
+bool script_follows_uncommitted_write() {
+  World world;
   world.cluster.mute(world.leader, 0, 200 * kMs);
-  world.send(entry, {"set", world.a, "1"});
-  world.send(entry, world.script_that_writes_b());
+  world.send(world.leader, {"set", world.a, "1"});
+  world.send(world.leader, world.script_that_writes_b());
   world.run_for(100 * kMs);
   world.cluster.crash(world.leader);
   BOOST_REQUIRE(!world.exists(world.a));
@@ -149,10 +147,7 @@ BOOST_FIXTURE_TEST_CASE(a_pipeline_at_a_node_without_leaders_can_be_repeated_who
 }
 
 BOOST_AUTO_TEST_CASE(a_script_writes_another_shard_only_after_earlier_writes_have_committed) {
-  for (const bool is_forwarded : {false, true}) {
-    expect_rule([=] { return script_follows_uncommitted_write(is_forwarded); },
-                TransactionMutant::kConvertedRequestsOvertake);
-  }
+  expect_rule(script_follows_uncommitted_write, TransactionMutant::kConvertedRequestsOvertake);
 }
 
 BOOST_AUTO_TEST_CASE(a_script_writes_another_shard_only_after_earlier_writes_have_their_quorum) {

@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "base/random_testing.h"
 #include "server/execution/forwarding/forwarder.h"
+#include "server/execution/request_grouper.h"
 #include "server/replication/shared_record.h"
 #include "simulation/machines/simulated_cluster.h"
 
@@ -18,18 +19,16 @@ namespace {
 
 constexpr consensus::Time kMs = consensus::kMillisecond;
 constexpr consensus::Time kForGood = 60'000 * kMs;
-constexpr ProtocolVersion kWithoutGroups = first_version(Capability::kGroups) - 1;
 
 using Commands = std::vector<CommandWords>;
 using Replies = std::vector<std::string>;
 
 struct Setup {
   uint64_t seed = 1;
-  ProtocolVersion protocol = kNewestProtocol;
   unsigned workers = 1;
 
   SimulatedCluster::Options options() const {
-    SimulatedCluster::Options all{.small_limits = false, .link_delays = 0, .first_protocol = protocol};
+    SimulatedCluster::Options all{.small_limits = false, .link_delays = 0};
     all.settings.shards = 1;
     all.settings.io_threads = workers;
     all.settings.stall_timeout_ms = 100;
@@ -147,6 +146,11 @@ Replies play(const Setup& setup, const Commands& pipeline, Fault fault, consensu
   return all;
 }
 
+auto without_groups(const auto& run) {
+  const ActiveMutant switched_on(GrouperMutant::kFormsNoGroups);
+  return run();
+}
+
 bool all_begin_with(const Replies& replies, std::string_view prefix) {
   return std::ranges::all_of(replies, [prefix](const std::string& reply) { return reply.starts_with(prefix); });
 }
@@ -158,7 +162,7 @@ BOOST_AUTO_TEST_CASE(random_pipelines_get_the_replies_that_they_get_without_grou
     Random random(seed);
     Commands pipeline(20 + random.below(100));
     for (CommandWords& words : pipeline) words = random_command(random);
-    const Replies right = play({seed, kWithoutGroups}, pipeline, Fault::kNone, 0);
+    const Replies right = without_groups([&] { return play({seed}, pipeline, Fault::kNone, 0); });
     for (uint8_t fault = 0; fault < static_cast<uint8_t>(Fault::kCount); ++fault) {
       const Setup setup{.seed = seed, .workers = 1 + static_cast<unsigned>(random.below(2))};
       const auto delay = static_cast<consensus::Time>(random.below(12)) * kMs / 2;
@@ -171,15 +175,15 @@ BOOST_AUTO_TEST_CASE(random_pipelines_get_the_replies_that_they_get_without_grou
 }
 
 BOOST_AUTO_TEST_CASE(commands_on_distinct_keys_share_entries_within_limits) {
-  const auto entries_for = [](const Commands& pipeline, bool at_leader, ProtocolVersion protocol = kNewestProtocol) {
-    World w({.protocol = protocol});
+  const auto entries_for = [](const Commands& pipeline, bool at_leader) {
+    World w;
     const consensus::Index before = w.last_entry();
     BOOST_TEST(all_begin_with(w.call(at_leader ? w.leader : w.follower, pipeline), ":"));
     return w.last_entry() - before;
   };
   for (const bool at_leader : {false, true}) {
     BOOST_TEST(entries_for(on_distinct_keys(16, "incr"), at_leader) == 1U);
-    BOOST_TEST(entries_for(on_distinct_keys(16, "incr"), at_leader, kWithoutGroups) == 16U);
+    BOOST_TEST(without_groups([&] { return entries_for(on_distinct_keys(16, "incr"), at_leader); }) == 16U);
     BOOST_TEST(entries_for(on_distinct_keys(100, "incr"), at_leader) == 2U);
     BOOST_TEST(entries_for(on_distinct_keys(16, "rpush", {std::string(3000, 'x')}), at_leader) == 3U);
     BOOST_TEST(entries_for(on_distinct_keys(16, "rpush", {std::string(5000, 'x')}), at_leader) == 16U);
@@ -220,14 +224,14 @@ BOOST_AUTO_TEST_CASE(large_pops_keep_their_elements_in_a_failover) {
 BOOST_AUTO_TEST_CASE(each_request_gets_its_own_error_without_a_majority) {
   const Commands pipeline = {{"incr", "a"}, {"incr", "b"}, {"get", "a"}, {"set", "a", "2", "nx"}, {"incr", "c"}};
   for (const bool at_leader : {false, true}) {
-    const auto errors_with = [&](ProtocolVersion protocol) {
-      World w({.protocol = protocol});
+    const auto call = [&] {
+      World w;
       w.cluster.crash(w.third);
       w.cluster.mute(w.leader, 0, kForGood);
       return w.call(at_leader ? w.leader : w.follower, pipeline);
     };
-    const Replies errors = errors_with(kNewestProtocol);
-    BOOST_TEST(errors == errors_with(kWithoutGroups), boost::test_tools::per_element());
+    const Replies errors = call();
+    BOOST_TEST(errors == without_groups(call), boost::test_tools::per_element());
     BOOST_TEST(all_begin_with(errors, "-"));
   }
 }

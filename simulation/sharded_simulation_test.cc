@@ -7,6 +7,7 @@
 #include <string>
 
 #include "base/random_testing.h"
+#include "server/shard/transactions/transaction_mutant.h"
 #include "simulation/group_simulator.h"
 
 namespace capstan {
@@ -21,6 +22,14 @@ const uint64_t kFixedRuns = test_size({.sanitized = 1, .usual = 5});  // the clu
 
 enum class Traffic : uint8_t { kStrong, kAllLevels, kAllLevelsWithMoves };
 
+// The checks look at one shard at a time. So requests are routed as on the redirect port, but without MOVED: MGET and
+// the like are split, and other requests across shards are refused.
+std::string run_confined(uint64_t seed, SimulatedCluster::Options options, Traffic traffic, int milliseconds,
+                         SimulationStatistics& sum) {
+  const ActiveMutant switched_on(RoutingMutant::kConfinesAllRequests);
+  return GroupSimulator(seed, std::move(options), traffic != Traffic::kStrong, sum).run(milliseconds);
+}
+
 void simulate(uint64_t seed, Traffic traffic, SimulationStatistics& sum) {
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
   SimulatedCluster::Options options = GroupSimulator::sharded_options_of(seed);
@@ -30,8 +39,7 @@ void simulate(uint64_t seed, Traffic traffic, SimulationStatistics& sum) {
     options.settings.sloppy = seed % 2 == 0;
   }
   const int milliseconds = options.elastic ? 0 : kMilliseconds;
-  const std::string violation =
-      GroupSimulator(seed, std::move(options), traffic != Traffic::kStrong, sum).run(milliseconds);
+  const std::string violation = run_confined(seed, std::move(options), traffic, milliseconds, sum);
   BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
 }
 
@@ -128,7 +136,7 @@ void expect_caught(Traffic traffic, std::string_view symptom, const SimulatedPro
     options.settings.shards = 3;
     options.mutation = mutation;
     SimulationStatistics statistics;
-    violation = GroupSimulator(seed, std::move(options), traffic != Traffic::kStrong, statistics).run(1000);
+    violation = run_confined(seed, std::move(options), traffic, 1000, statistics);
   }
   BOOST_TEST(violation.find(symptom) != std::string::npos, "not caught; the last run reported: " << violation);
 }

@@ -4,9 +4,7 @@
 #include <boost/test/unit_test.hpp>
 #include <string>
 
-#include "base/mutant.h"
 #include "base/random_testing.h"
-#include "server/execution/forwarding/forwarder.h"
 #include "simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -18,9 +16,8 @@ namespace {
 constexpr consensus::Time kMs = consensus::kMillisecond;
 constexpr int64_t kTimeoutMs = 120'000;
 
-SimulatedCluster::Options slow_disk_options(ProtocolVersion protocol) {
+SimulatedCluster::Options slow_disk_options() {
   SimulatedCluster::Options options{.small_limits = false, .link_delays = 0, .slow_disks = true};
-  options.first_protocol = protocol;
   options.settings.shards = 2;
   options.settings.strong_timeout_ms = kTimeoutMs;
   return options;
@@ -28,8 +25,7 @@ SimulatedCluster::Options slow_disk_options(ProtocolVersion protocol) {
 
 // Three nodes and two shards. Clients at `gateway`, which leads neither shard, keep sending transactions across both.
 struct BusyCluster : SimulationObserver {
-  explicit BusyCluster(uint64_t seed, ProtocolVersion protocol = kNewestProtocol)
-      : cluster(seed, slow_disk_options(protocol), *this) {
+  explicit BusyCluster(uint64_t seed) : cluster(seed, slow_disk_options(), *this) {
     for (const ShardId shard : {0, 1})
       BOOST_REQUIRE(cluster.step_until([&] { return cluster.homes(shard)[0]->member(shard)->serves(); }));
     leader = cluster.homes(0)[0];
@@ -76,10 +72,10 @@ struct BusyCluster : SimulationObserver {
 };
 
 // The leader retires in each phase of the transactions.
-std::string errors_of_handovers(consensus::Time sync_time, ProtocolVersion protocol = kNewestProtocol) {
+std::string errors_of_handovers(consensus::Time sync_time) {
   std::string errors;
   for (int syncs = 0; syncs < 4; ++syncs) {
-    BusyCluster busy(1, protocol);
+    BusyCluster busy(1);
     for (SimulatedNode& node : busy.cluster.nodes()) node.sync_time = sync_time;
     const consensus::Time retire_at = busy.cluster.now() + syncs * sync_time + sync_time / 2;
     busy.run_until([&] { return busy.cluster.now() >= retire_at; });
@@ -170,10 +166,6 @@ BOOST_AUTO_TEST_CASE(a_majority_read_does_not_wait_for_a_write_that_is_being_syn
 
 BOOST_AUTO_TEST_CASE(a_handover_is_only_a_pause) {
   for (const int sync_ms : {100, 1500}) BOOST_TEST(errors_of_handovers(sync_ms * kMs) == "");
-  constexpr ProtocolVersion kWithoutReceipts = first_version(Capability::kReceipts) - 1;
-  BOOST_TEST(errors_of_handovers(100 * kMs, kWithoutReceipts) == "");
-  const ActiveMutant switched_on(ForwarderMutant::kIgnoresStepDowns);
-  BOOST_TEST(errors_of_handovers(100 * kMs, kWithoutReceipts).starts_with("-UNCERTAIN"), "the mutant is not caught");
 }
 
 BOOST_AUTO_TEST_CASE(transactions_commit_before_and_after_a_crash) {

@@ -2,7 +2,7 @@
 // new epoch (map_changes.h). A plain value.
 //
 // The first map follows from the bootstrap document and the configured addresses. Each node derives it at its start,
-// so it is neither stored nor sent, and nodes of a release without maps arrive at the same placement.
+// so it is neither stored nor sent, and a cluster of release 0.1, which stored no map, keeps its placement.
 #pragma once
 
 #include <map>

@@ -122,7 +122,7 @@ void NodeProgress::encode(Encoder& out) const {
       out.varint(number);
     }
   }
-  if (transfer != TransferReport()) transfer.encode(out);  // earlier releases would reject it
+  if (transfer != TransferReport()) transfer.encode(out);
 }
 
 NodeProgress NodeProgress::decode(Decoder& in) {

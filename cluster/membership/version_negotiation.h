@@ -3,7 +3,6 @@
 //
 // A node sends this as its first message on a link, and again when its active version rises:
 //   version <newest supported> <active>
-// A node whose first message is anything else supports only version 1.
 //
 // A state machine without I/O.
 #pragma once
@@ -27,12 +26,11 @@ class VersionNegotiation {
 
   // The caller stores a new value durably before it acts on it.
   ProtocolVersion active() const { return active_; }
-  // 0: not heard from yet.
-  ProtocolVersion supported_by(unsigned node) const { return node < supported_.size() ? supported_[node] : 0; }
   // Records a peer's versions. Returns false if the two nodes cannot work together.
   [[nodiscard]] bool receive(unsigned node, ProtocolVersion supported, ProtocolVersion active);
 
  private:
+  ProtocolVersion supported_by(unsigned node) const { return node < supported_.size() ? supported_[node] : 0; }
   void raise_to_common_version();
 
   const unsigned self_;

@@ -152,7 +152,7 @@ Result<> Handshake::fail(Error error) {
 Error Handshake::unfinished() const {
   if (judgement_) return *judgement_;
   if (state_ == State::kHello) return refusal("it said no hello");
-  if (guest()) return refusal("authentication failed; check the cluster secret, and that the node is upgraded");
+  if (guest()) return refusal("authentication failed; check the cluster secret");
   return refusal(
       "it said hello, but proved nothing; is the secret the same on both nodes, and are the addresses in the list of "
       "nodes right?");

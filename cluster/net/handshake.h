@@ -15,7 +15,7 @@
 // wrong node, as through a stale DNS record, sends no proof.
 //
 // While the secret is rotated, the connecting side sends a proof for each of its secrets, and the accepting side
-// answers with one that both know. The oldest comes first, because released versions read only the first proof.
+// answers with one that both know. The oldest comes first.
 // After the handshake, either side may prove its current secrets again (link.h).
 //
 // A guest (guest_call.h) gives "guest-1" as its version. Then only the secret is checked, not the names.

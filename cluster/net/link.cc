@@ -361,11 +361,6 @@ size_t Link::backlog() const {
   return queue_.size() + staged_.size();
 }
 
-bool Link::crowded() const {
-  const std::lock_guard lock(queue_mutex_);
-  return queue_.exceeds(limits_.max_backlog_bytes / 2);
-}
-
 // After an overflow nothing more is sent, so the peer sees no gap. Precondition: queue_mutex_ is held.
 void Link::enqueue(Lanes& messages) {
   if (overflowed_) return messages.clear();

@@ -8,15 +8,13 @@
 //   part <bytes>
 //
 // Where a peer is silent, `alive` is sent, so that there always is something that its machine has to acknowledge.
-// `alive ping <time>` is answered with `alive pong <time>`, which measures the round trip. Nodes of protocol version 1
-// read it as `alive`.
+// `alive ping <time>` is answered with `alive pong <time>`, which measures the round trip.
 //
 // `alive within <ms>` promises that the sender is never silent for that long while its process runs, because a
 // KeepaliveThread serves the link. Only a peer that has made this promise can be reported as frozen. That thread sends
-// `alive computing 0` while an event loop of the sender is in a long computation. Older nodes read it as `alive`.
+// `alive computing 0` while an event loop of the sender is in a long computation.
 //
-// `alive knows <proofs>` replaces the sender's proofs of the handshake with those of its current secrets. Older nodes
-// read it as `alive`.
+// `alive knows <proofs>` replaces the sender's proofs of the handshake with those of its current secrets.
 //
 // Thread: the owner's, which turns the event base and calls send() once per turn; that also sends what the handshake
 // says. A link that is broken stays dead and calls nobody any more; the owner frees it, but not in a call that it got
@@ -147,8 +145,6 @@ class Link {
   size_t backlog() const;
   // Of its input and output buffers, without those that SharedBytes::total_bytes() counts.
   size_t memory_bytes() const;
-  // More waits than a peer that keeps up leaves: what may be left out should be, before that breaks the link.
-  bool crowded() const;
   // The other side has sent at least a byte.
   bool heard() const { return channel_.heard(); }
 

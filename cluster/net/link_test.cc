@@ -277,8 +277,6 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(a_peer_that_does_not_read_is_as_good_as_gone, Worl
     out->append(message);
     world.accepting->link().end();
     BOOST_TEST_REQUIRE(world.accepting->link().backlog() <= (1u << 20) + 2 * message.size());
-    BOOST_TEST_REQUIRE(world.accepting->link().crowded() ==
-                       (world.accepting->link().backlog() > (1u << 19) + message.size()));
   }
   BOOST_TEST(world.accepting->broken.empty());
   world.accepting->link().send();

@@ -180,8 +180,6 @@ size_t Links::memory_bytes() const {
   return bytes;
 }
 
-bool Links::crowded(std::string_view node) const { return connected(node) && find(node)->link->crowded(); }
-
 int64_t Links::round_trip_us(std::string_view node) const {
   return connected(node) ? find(node)->link->round_trip_us() : 0;
 }

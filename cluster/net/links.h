@@ -80,7 +80,6 @@ class Links final : public PeerLinks, private Link::Owner {
   void flush() override;
   void share(std::string_view node) override;
   bool send_now(std::string_view node, Lanes& messages) override;
-  bool crowded(std::string_view node) const override;
   int64_t round_trip_us(std::string_view node) const override;
   bool is_lossy(std::string_view node) const override;
   void reset(std::string_view node, const std::string& why) override;

@@ -7,7 +7,7 @@
 // Fields that are zero, and an empty list of entries, are left out; the entries come last. A reader skips names that it
 // does not know, so that nodes of different versions understand each other.
 //
-// From protocol version 3 on, the small messages of all shards share one array, in a binary form:
+// The small messages of all shards share one array, in a binary form:
 //
 //   rafts 1 0 "" <item>…
 //   item   varint shard, u8 kind, u64 from, u64 to, varint term, varint mask of the fields that are not zero,

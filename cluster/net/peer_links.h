@@ -59,7 +59,7 @@ class PeerLinks {
   virtual Result<> set_secrets(const Nodes& configured) = 0;
   // The nodes for whose sake a replaced secret is still valid.
   virtual std::vector<std::string> awaited_for_secret() const = 0;
-  // Whether this node asks for relays and serves as one. All nodes must support Capability::kRelays.
+  // Whether this node asks for relays and serves as one.
   virtual void set_relaying(bool enabled) = 0;
   // The node that carries the link; empty if the link is direct or down.
   virtual std::string_view relay_of(std::string_view node) const = 0;
@@ -92,8 +92,6 @@ class PeerLinks {
   // During Callbacks::message: returns the owner of the words, if the message is large; otherwise an empty buffer. The
   // words then live exactly as long as the result.
   virtual SharedBytes take_large_message() = 0;
-  // Whether messages that may be left out should be, before the backlog breaks the link.
-  virtual bool crowded(std::string_view node) const = 0;
   // 0 if the node is not connected or the round trip has not been measured.
   virtual int64_t round_trip_us(std::string_view node) const = 0;
   // Whether many of the packets to the node are lost (PacketLoss).

@@ -425,10 +425,6 @@ wake_all() {
   # The journal may take a while to read. Then a STRONG read is answered as soon as a majority has agreed.
   for folder in "${nodes[@]}"; do await "$folder" 300 PONG PING; done
   for folder in "${nodes[@]}"; do await "$folder" 60 '[01]' CONSISTENCY STRONG TIMEOUT 500 EXISTS capstan; done
-  # New nodes serve EVENTUAL once they have agreed on the protocol version.
-  if ((${#started[@]} == ${#nodes[@]})); then
-    for folder in "${nodes[@]}"; do await "$folder" 60 '[01]' CONSISTENCY EVENTUAL R 1 TIMEOUT 500 EXISTS capstan; done
-  fi
   trap - EXIT
 }
 

@@ -11,7 +11,7 @@
 namespace capstan::backup {
 namespace {
 
-// In place of the kind: a hash field with a deadline. Earlier releases refuse it.
+// In place of the kind: a hash field with a deadline.
 constexpr uint8_t kExpiringField = 0x80 | static_cast<uint8_t>(ElementKind::kField);
 
 // The same for an edit of a JSON document.
@@ -22,17 +22,6 @@ constexpr uint8_t kJsonCompaction = 0x40 | kJsonEdit;
 bool marks_compaction(const ElementImage& element) {
   return is_json_edit(element.kind, element.id) && !element.siblings.empty() &&
          element.siblings[0].bytes == kJsonCompactedMark;
-}
-
-bool has_element(std::string_view changes, bool (*test)(const ElementImage&)) {
-  Decoder in(changes);
-  for (Change change; change.decode(in);) {
-    Decoder body(change.body);
-    for (ElementImage element; change.has_elements() && element.decode(body);) {
-      if (test(element)) return true;
-    }
-  }
-  return false;
 }
 
 bool has_valid_body(const Change& change) {
@@ -134,16 +123,16 @@ bool are_valid_changes(std::string_view changes) {
   return in.ok();
 }
 
-bool has_new_data(std::string_view changes) {
-  return has_element(
-      changes, [](const ElementImage& each) { return each.expire_at_ms != kNeverExpires || is_new_kind(each.kind); });
-}
-
 bool has_json_edits(std::string_view changes) {
-  return has_element(changes, [](const ElementImage& each) { return is_json_edit(each.kind, each.id); });
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    Decoder body(change.body);
+    for (ElementImage element; change.has_elements() && element.decode(body);) {
+      if (is_json_edit(element.kind, element.id)) return true;
+    }
+  }
+  return false;
 }
-
-bool has_compacted_json(std::string_view changes) { return has_element(changes, marks_compaction); }
 
 void require_notes(std::string_view changes, Change::Type type) {
   Decoder in(changes);

@@ -71,11 +71,7 @@ void encode_string_change(const Change& change, Hlc timestamp, std::string_view 
 
 // Whether the bytes are a sequence of changes with valid bodies.
 bool are_valid_changes(std::string_view changes);
-// Whether they need Capability::kNewCommands: for the deadline of a hash field, or for a kind of element.
-bool has_new_data(std::string_view changes);
-// Whether they need Capability::kJsonEdits, and Capability::kJsonCompaction.
 bool has_json_edits(std::string_view changes);
-bool has_compacted_json(std::string_view changes);
 
 // Throws std::runtime_error if a record's changes edit a JSON document without such notes. The feed lacks them for the
 // time in which no subscriber needed them.

@@ -9,7 +9,7 @@
 
 namespace capstan::backup {
 
-// The name of a subscriber that is the standby link of the previous release begins with this.
+// Standby links before protocol version 3 subscribed with this prefix. A stored control key may still have such a name.
 inline constexpr std::string_view kReleasedLinkPrefix = "standby ";
 
 // What a link gets from a fenced shard.

@@ -27,8 +27,7 @@ struct StatusReply {
   static StatusReply decode(Decoder& in);
 };
 
-// The reply of CHANGEFEED STATUS with DETAILS. A leader of an earlier release replies an error, or something that does
-// not decode as this.
+// The reply of CHANGEFEED STATUS with DETAILS.
 struct FeedDetails {
   std::vector<std::string> subscribers;
   std::vector<std::string> imports;  // a description of each unfinished one

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/mutant.h"
 #include "base/number_text.h"
 #include "formats/json/compactor.h"
 #include "formats/json/parser.h"
@@ -290,6 +291,8 @@ void Editor::cut(Node& array, ArrayLayout::Boundary first, ArrayLayout::Boundary
   note_removal(array, changes, std::move(removals));
 }
 
+bool Editor::may_cut() const { return must_merge() && !is_mutant(EditorMutant::kNeverCompacts); }
+
 void Editor::trim(Node& array, size_t first, size_t end) {
   const size_t size = document_.child_count(array), kept = end - first;
   const size_t most_removals = std::min(size - kept, document_.reader().child_count(array.value));
@@ -341,7 +344,7 @@ void Editor::finish_member(Node& member, const MemberChanges& changes) {
 
 bool Editor::is_worth_freeing(int64_t garbage, size_t text_bytes, uint64_t edits) const {
   return garbage > static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, edits})) && edits <= kMaxValues &&
-         (!must_merge() || options_.may_compact);
+         !is_mutant(EditorMutant::kNeverCompacts);
 }
 
 // Returns how many bytes another attempt would read, or 0 if the member has no edits any more.

@@ -16,10 +16,15 @@ struct WriteOptions {
   LogId log;
   bool is_replicated = false;  // writes may be concurrent
   bool stores_edits = true;    // otherwise every changed member is rewritten
-  bool may_compact = true;     // all nodes can read compacted text and cuts
   bool changes_once = false;   // the command calls assign(), increment() or insert() once, and then uses no node
   size_t max_member_bytes = kMaxBytes;
   size_t room_for_edits = SIZE_MAX;  // in bytes; a member with many edits that do not fit is rewritten
+};
+
+// See base/mutant.h.
+enum class EditorMutant {
+  kNone,
+  kNeverCompacts,  // hidden text stays, and a trim removes each item instead of cutting the array
 };
 
 class Editor {
@@ -59,7 +64,7 @@ class Editor {
   bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
   // Whether to avoid rewrites. They assign the whole member, and so override concurrent writes within it.
   bool must_merge() const { return options_.is_replicated && options_.stores_edits; }
-  bool may_cut() const { return must_merge() && options_.may_compact; }
+  bool may_cut() const;
   void make_room(const NewValue& value, unsigned depth);
   MemberChanges& changes_of(Node& node);
   bool splice(Node& node, std::string_view replaced, std::string_view text);

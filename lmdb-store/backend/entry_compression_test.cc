@@ -30,53 +30,36 @@ std::optional<Entries> walked(LmdbEnvironment& environment, Table table) {
 
 }  // namespace
 
-BOOST_AUTO_TEST_CASE(the_format_rises_with_the_first_commit_after_it_is_allowed) {
-  TemporaryDirectory directory;
-  auto environment = open_environment(directory.path);
-  BOOST_TEST(!batch_of(*environment)->takes_short_heads());
-  environment->allow_format(kCompressedFormat);
-  BOOST_TEST(batch_of(*environment)->takes_short_heads());
-  BOOST_TEST(environment->format() == 3u);
-  put_all(*environment, Table::kKeys, {{"key", "value"}});
-  environment.reset();
-  environment = open_environment(directory.path);
-  BOOST_TEST(environment->format() == 4u);
-  BOOST_REQUIRE(environment->compact({}).ok());
-  BOOST_TEST(environment->format() == 4u);
-}
-
-BOOST_AUTO_TEST_CASE(old_and_new_entries_read_alike_and_a_compaction_compresses_all) {
+BOOST_AUTO_TEST_CASE(plain_and_compressed_entries_read_alike_and_a_compaction_compresses_all) {
   Random random(1);
-  for (const auto& [table, checksums] :
-       {std::pair(Table::kKeys, true), {Table::kElements, true}, {Table::kKeys, false}}) {
+  for (const Table table : {Table::kKeys, Table::kElements}) {
     TemporaryDirectory directory;
-    const auto environment = open_environment(directory.path, {.checksums = checksums});
+    const auto environment = open_environment(directory.path);
     Entries model;
     for (int round = 0; round < 3; ++round) {
       const auto batch = batch_of(*environment);
       for (int i = 0; i < 200; ++i) {
         const size_t bytes = random.below(uint64_t{128} << random.below(10));
         const std::string key = numbered(random.below(500));  // among elements, that of a chunk
-        model[key] = partly_random(random, bytes, bytes >> random.below(6));
-        BOOST_REQUIRE(batch->put(table, key, model[key]).ok() && has(*batch, table, key, model[key]));
+        const std::string& value = model[key] = partly_random(random, bytes, bytes >> random.below(6));
+        // The base class stores a value as it is.
+        const Result<> stored = round < 2 ? batch->WriteBatch::put(table, key, value) : batch->put(table, key, value);
+        BOOST_REQUIRE(stored.ok() && has(*batch, table, key, value));
       }
       BOOST_REQUIRE(batch->commit().ok());
-      if (round == 1) environment->allow_format(kCompressedFormat);
     }
-    BOOST_TEST(environment->format() == (checksums ? 4u : 2u));
     for (const auto& [key, value] : model) BOOST_REQUIRE(has(*view_of(*environment), table, key, value));
     BOOST_TEST((rows_of(*environment, table) == model));
     const uint64_t before = environment->statistics()->used_bytes;
     BOOST_REQUIRE(environment->compact({}).ok());
     BOOST_TEST(environment->statistics()->used_bytes < before * 3 / 4);
-    BOOST_TEST((environment->format() == 4 && walked(*environment, table) == model));
+    BOOST_TEST((walked(*environment, table) == model));
   }
 }
 
 BOOST_AUTO_TEST_CASE(every_damaged_byte_of_a_compressed_entry_is_noticed) {
   TemporaryDirectory directory;
   const auto environment = open_environment(directory.path);
-  environment->allow_format(kCompressedFormat);
   put_all(*environment, Table::kKeys, {{"the key", std::string(3000, 'v') + "last"}});
   const auto file = posix_file_system().open(environment->data_path(), FileSystem::Open::kExisting);
   std::string bytes(environment->size_bytes(), '\0');

@@ -90,7 +90,7 @@ Result<> create_lock_file(const std::string& path, unsigned max_readers) {
 }  // namespace
 
 LmdbEnvironment::LmdbEnvironment(std::string directory, const Options& options)
-    : Store(std::move(directory), options.disk, kChecksummedFormat), options_(options) {}
+    : Store(std::move(directory), options.disk), options_(options) {}
 
 LmdbEnvironment::~LmdbEnvironment() {
   CHECK(views_ == 0 && !writing_, "a view or a batch outlives its environment");
@@ -180,9 +180,9 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   const EntryChecksum checksum(Table::kMeta, kFormatKey, sizeof bytes);
   MDB_val key = to_val(kFormatKey), value{};
   if (fresh) {
-    store_le(bytes + EntryChecksum::kBytes, options_.checksums ? kChecksummedFormat : kFormatWithoutChecksums);
+    store_le(bytes + EntryChecksum::kBytes, kNewestFormat);
     checksum.write(bytes, sizeof bytes);
-    value = to_val(std::string_view(bytes, sizeof bytes).substr(options_.checksums ? 0 : EntryChecksum::kBytes));
+    value = to_val(std::string_view(bytes, sizeof bytes));
     return mdb_put(txn, meta, &key, &value, 0);
   }
   if (const int code = mdb_get(txn, meta, &key, &value); code != MDB_SUCCESS) return code;
@@ -198,9 +198,8 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   }
   if (stored.size() != sizeof bytes || !checksum.matches(stored)) return MDB_INVALID;
   const auto found = load_le<uint32_t>(stored.data() + EntryChecksum::kBytes);
-  if (found < kChecksummedFormat || found > kNewestFormat) return kNewerFormat;
+  if (found <= kFormatWithoutChecksums || found > kNewestFormat) return kNewerFormat;
   set_format(found);
-  allow_format(found);
   return MDB_SUCCESS;
 }
 
@@ -352,6 +351,7 @@ Result<> LmdbEnvironment::make_room(uint64_t expected_bytes) {
 
 Result<std::unique_ptr<WriteBatch>> LmdbEnvironment::write(uint64_t expected_bytes) {
   CHECK(!options_.read_only);
+  if (!has_checksums()) return Error{ErrorCode::kInvalid, data_path() + " has format 2, which cannot be changed"};
   begin_write();
   Result<> ready = fatal_ ? Result<>(*fatal_) : make_room(expected_bytes);
   if (ready) {
@@ -443,7 +443,7 @@ Result<PageSample> LmdbEnvironment::sample_pages() {
 }
 
 Result<std::unique_ptr<StoreRewrite>> LmdbEnvironment::begin_rewrite(DiskClaim claim) {
-  auto begun = LmdbRewrite::begin(*this, true, PacedWork::urgent(pacer()), std::move(claim));
+  auto begun = LmdbRewrite::begin(*this, PacedWork::urgent(pacer()), std::move(claim));
   if (!begun) return begun.error();
   return std::unique_ptr<StoreRewrite>(std::move(*begun));
 }

@@ -7,9 +7,8 @@
 // it back.
 //
 // One process writes an environment; others may read it meanwhile (Options::read_only). Every entry has checksums
-// (entry_checksum.h), except in a file of format 2, which is read and written as it is until it is rewritten
-// (lmdb_rewrite.h). Threads: as store.h says; the other functions may be called from any thread unless they say
-// otherwise.
+// (entry_checksum.h), except in a file of format 2, which takes no batch until it is rewritten (lmdb_rewrite.h).
+// Threads: as store.h says; the other functions may be called from any thread unless they say otherwise.
 #pragma once
 
 #include <absl/functional/function_ref.h>
@@ -39,7 +38,6 @@ class LmdbEnvironment final : public Store {
     uint64_t min_map_bytes = uint64_t{64} << 20;
     unsigned max_readers = 254;            // views open at one time, those of other processes included
     bool read_only = false;                // an environment that exists; write() is a CHECK
-    bool checksums = true;                 // false: a new environment gets format 2 instead of 3
     bool syncs = true;                     // false: the owner syncs the file before anything depends on it
     std::shared_ptr<Disk> disk = nullptr;  // see Store
   };
@@ -84,7 +82,6 @@ class LmdbEnvironment final : public Store {
   Result<> open_environment(uint64_t map_bytes);
   int open_tables();
   int open_format(MDB_txn* txn, bool fresh);
-  uint32_t format_to_write() const { return has_checksums() ? allowed_format() : format(); }
   Result<> check_file();
   LmdbFile file() const;
   PageLoader page_loader() const;

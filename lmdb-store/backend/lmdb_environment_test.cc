@@ -41,7 +41,7 @@ int full_disk_story(LmdbEnvironment& environment, MakeRoom make_room) {
     auto batch = environment.write();
     if (!batch.ok()) return batch.error();
     for (uint64_t i = 0; i < 1000; ++i) {
-      if (auto put = (*batch)->put(Table::kKeys, numbered(i), std::string(5000, 'v')); !put.ok()) return put;
+      if (auto put = (*batch)->put(Table::kKeys, numbered(i), incompressible(5000)); !put.ok()) return put;
     }
     return (*batch)->commit();
   };
@@ -100,7 +100,7 @@ BOOST_AUTO_TEST_CASE(the_map_grows_under_a_batch_done_again) {
   auto environment = open_environment(directory.path, {.min_map_bytes = 1 << 20});
   // 100 MB in one batch that did not say so.
   constexpr uint64_t kRows = 10'000;
-  const std::string value(10'000, 'v');
+  const std::string value = incompressible(10'000);
   int attempts = 0;
   for (bool done = false; !done; ++attempts) {
     BOOST_REQUIRE(attempts < 10);
@@ -130,7 +130,7 @@ BOOST_AUTO_TEST_CASE(an_expected_batch_finds_room_at_once) {
     auto batch = environment->write(kRows * 512);
     BOOST_REQUIRE(batch.ok());
     for (uint64_t i = 0; i < kRows; ++i) {
-      BOOST_REQUIRE((*batch)->put(Table::kKeys, numbered(random.below(1 << 30)), std::string(500, 'v')).ok());
+      BOOST_REQUIRE((*batch)->put(Table::kKeys, numbered(random.below(1 << 30)), incompressible(500)).ok());
     }
     BOOST_REQUIRE((*batch)->commit().ok());
   }
@@ -161,7 +161,7 @@ BOOST_AUTO_TEST_CASE(readers_go_on_while_the_map_grows) {
     auto batch = environment->write(round << 21);
     BOOST_REQUIRE(batch.ok());
     for (uint64_t i = 0; i < 200; ++i) {
-      BOOST_REQUIRE((*batch)->put(Table::kKeys, numbered(round * 200 + i), std::string(4000, 'v')).ok());
+      BOOST_REQUIRE((*batch)->put(Table::kKeys, numbered(round * 200 + i), incompressible(4000)).ok());
     }
     BOOST_REQUIRE((*batch)->commit().ok());
     batch->reset();
@@ -202,7 +202,7 @@ BOOST_AUTO_TEST_CASE(another_process_may_read_what_grows) {
     auto batch = environment->write(8 << 20);
     BOOST_REQUIRE(batch.ok());
     for (uint64_t i = 0; i < 100; ++i) {
-      BOOST_REQUIRE((*batch)->put(Table::kKeys, numbered(round * 100 + i), std::string(20'000, 'v')).ok());
+      BOOST_REQUIRE((*batch)->put(Table::kKeys, numbered(round * 100 + i), incompressible(20'000)).ok());
     }
     BOOST_REQUIRE((*batch)->commit().ok());
   }

@@ -18,7 +18,7 @@ Result<> LmdbMerge::begin() {
   const Result<StoreStatistics> sizes = source_.statistics();
   if (!sizes) return sizes.error();
   sizes_ = *sizes;
-  auto rewrite = LmdbRewrite::begin(source_, true, options_.pace, std::move(options_.claim));
+  auto rewrite = LmdbRewrite::begin(source_, options_.pace, std::move(options_.claim));
   if (!rewrite) return rewrite.error();
   rewrite_ = std::move(*rewrite);
   return begin_batch();

@@ -9,7 +9,6 @@ class LmdbBatch;
 
 class LmdbMerge final : public StoreMerge {
  public:
-  // Precondition: the source has checksums.
   LmdbMerge(LmdbEnvironment& source, MergeOptions options);
   LmdbMerge(const LmdbMerge&) = delete;
   ~LmdbMerge() override;

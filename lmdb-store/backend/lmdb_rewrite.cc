@@ -17,11 +17,10 @@ constexpr uint64_t kCopiedPageBytes = 4096;
 
 }  // namespace
 
-Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums, PacedWork pace,
-                                                        DiskClaim claim) {
+Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, PacedWork pace, DiskClaim claim) {
   std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source, std::move(pace), std::move(claim)));
   remove_leftovers(source.directory());
-  auto target = LmdbEnvironment::open(source.directory() + kRewriteDirectory, {.checksums = checksums, .syncs = false});
+  auto target = LmdbEnvironment::open(source.directory() + kRewriteDirectory, {.syncs = false});
   if (!target) return target.error();
   rewrite->target_ = std::move(*target);
   auto file = posix_file_system().open(rewrite->target_->data_path(), FileSystem::Open::kExisting);
@@ -65,7 +64,6 @@ Result<> LmdbRewrite::commit() {
 }
 
 Result<std::unique_ptr<WriteBatch>> LmdbRewrite::begin_batch(uint64_t expected_bytes) {
-  target_->allow_format(source_.allowed_format());  // that can change during a rewrite
   return target_->write(expected_bytes);
 }
 
@@ -154,7 +152,7 @@ Result<> LmdbRewrite::compact(LmdbEnvironment& source, CompactionOptions options
   std::unique_lock lock(source.write_mutex_, std::defer_lock);
   // A flush may be waiting for the lock.
   const PacedWork pace{&source.pacer(), [&] { return lock.owns_lock(); }, options.is_cancelled};
-  const auto begun = begin(source, options.checksums, pace, std::move(options.claim));
+  const auto begun = begin(source, pace, std::move(options.claim));
   if (!begun) return begun.error();
   LmdbRewrite& rewrite = **begun;
   lock.lock();

@@ -15,8 +15,7 @@ namespace capstan::lmdb_store {
 
 class LmdbRewrite final : public StoreRewrite {
  public:
-  static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, bool checksums, PacedWork pace,
-                                                    DiskClaim claim);
+  static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, PacedWork pace, DiskClaim claim);
   ~LmdbRewrite() override;
 
   // See Store::compact().

@@ -1,5 +1,6 @@
 #include "lmdb-store/backend/lmdb_rewrite.h"
 
+#include <lmdb.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -12,6 +13,7 @@
 #include "base/random.h"
 #include "lmdb-store/io/disk.h"
 #include "lmdb-store/io/file.h"
+#include "lmdb-store/keyspace/file_upgrade.h"
 #include "lmdb-store/testing/fault_file.h"
 #include "lmdb-store/testing/store_testing.h"
 
@@ -23,8 +25,28 @@ namespace {
 
 Entries numbered_entries(uint64_t count, size_t value_bytes) {
   Entries entries;
-  for (uint64_t i = 0; i < count; ++i) entries.emplace(numbered(i), numbered(i) + std::string(value_bytes, 'v'));
+  const std::string filler = incompressible(value_bytes);
+  for (uint64_t i = 0; i < count; ++i) entries.emplace(numbered(i), numbered(i) + filler);
   return entries;
+}
+
+// Writes a data file as release 0.1 did, with these keys.
+void write_format_2(const std::string& directory, const Entries& entries) {
+  MDB_env* env = nullptr;
+  MDB_txn* txn = nullptr;
+  BOOST_REQUIRE(mdb_env_create(&env) == 0 && mdb_env_set_maxdbs(env, kTables) == 0);
+  BOOST_REQUIRE(mdb_env_set_mapsize(env, 64 << 20) == 0 && mdb_env_open(env, directory.c_str(), 0, 0640) == 0);
+  BOOST_REQUIRE(mdb_txn_begin(env, nullptr, 0, &txn) == 0);
+  MDB_dbi tables[kTables];
+  for (unsigned i = 0; i < kTables; ++i) BOOST_REQUIRE(mdb_dbi_open(txn, kTableNames[i], MDB_CREATE, &tables[i]) == 0);
+  const auto put = [&](Table table, std::string key, std::string value) {
+    MDB_val key_bytes{key.size(), key.data()}, value_bytes{value.size(), value.data()};
+    BOOST_REQUIRE(mdb_put(txn, tables[index_of(table)], &key_bytes, &value_bytes, 0) == 0);
+  };
+  put(Table::kMeta, std::string(kFormatKey), {2, 0, 0, 0});
+  for (const auto& [key, value] : entries) put(Table::kKeys, key, value);
+  BOOST_REQUIRE(mdb_txn_commit(txn) == 0);
+  mdb_env_close(env);
 }
 
 // Returns the number of entries that are refused. All others must be right.
@@ -109,19 +131,19 @@ BOOST_AUTO_TEST_CASE(a_compaction_that_does_not_fit_gives_up_near_its_floor) {
   }
 }
 
-BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
+BOOST_AUTO_TEST_CASE(a_compaction_keeps_concurrent_changes) {
   TemporaryDirectory directory;
-  const auto environment = open_environment(directory.path, {.checksums = false});
+  const auto environment = open_environment(directory.path);
   const Entries entries = numbered_entries(4000, 5000);
   put_all(*environment, Table::kKeys, entries);
   Entries model = entries;
   std::atomic<bool> done{false};
-  std::jthread migration([&] {
+  std::jthread compaction([&] {
     (void)environment->compact({});
     done = true;
   });
   Random random(1);
-  // Bounded, because batches without a pause may keep the migration from the write lock.
+  // Bounded, because batches without a pause may keep the compaction from the write lock.
   for (int batches = 0; batches < 2000 && !done; ++batches) {
     std::this_thread::yield();
     const auto batch = batch_of(*environment);
@@ -130,21 +152,21 @@ BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
     model.erase(erased);
     BOOST_REQUIRE(batch->erase(Table::kKeys, erased).ok() && batch->commit().ok());
   }
-  migration.join();
-  BOOST_TEST(environment->has_checksums());
+  compaction.join();
   BOOST_TEST((rows_of(*environment, Table::kKeys) == model));
 }
 
 BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
   TemporaryDirectory directory;
   const Entries entries = numbered_entries(2000, 5000);
-  put_all(*open_environment(directory.path, {.checksums = false}), Table::kKeys, entries);
+  write_format_2(directory.path, entries);
+  BOOST_TEST(!open_environment(directory.path)->write().ok());
   bool migrated = false;
   for (off_t written = 0; !migrated; written += 2 << 20) {
     BOOST_REQUIRE(written < 64 << 20);
     const pid_t child = ::fork();
     BOOST_REQUIRE(child >= 0);
-    if (child == 0) ::_exit(!open_environment(directory.path)->compact({}));
+    if (child == 0) ::_exit(!upgrade_file(*open_environment(directory.path)));
     if (wait_until_written(child, directory.path + "/rewrite/data.mdb", written)) {
       ::kill(child, SIGKILL);
       ::waitpid(child, nullptr, 0);
@@ -152,7 +174,7 @@ BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
     const auto environment = open_environment(directory.path);
     BOOST_REQUIRE(rows_of(*environment, Table::kKeys) == entries);
     BOOST_TEST(posix_file_system().list(directory.path)->size() == 2u);
-    migrated = environment->has_checksums();
+    migrated = environment->format() == kNewestFormat;
   }
 }
 
@@ -201,7 +223,9 @@ BOOST_AUTO_TEST_CASE(gaps_that_a_compaction_leaves_between_large_and_small_entri
 BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_page_gives_a_wrong_answer) {
   TemporaryDirectory directory;
   const auto environment = open_environment(directory.path);
-  const Entries entries = numbered_entries(36, 250);
+  Entries entries;
+  for (uint64_t i = 0; i < 38; ++i)
+    entries[numbered(i)] = numbered(i) + std::string(240, 'v');  // too small to compress
   put_all(*environment, Table::kKeys, entries);
   const auto file = posix_file_system().open(environment->data_path(), FileSystem::Open::kExisting);
   std::string bytes(environment->size_bytes(), '\0');
@@ -240,7 +264,7 @@ BOOST_AUTO_TEST_CASE(splits_and_merges_never_look_like_damage) {
       const std::string key = numbered(number) + std::string(number * 37 % 490, 'k');
       const bool puts = random.chance(round % 8 < 3 ? 0.9 : 0.02);
       BOOST_REQUIRE(
-          (puts ? batch->put(Table::kKeys, key, std::string(random.below(3000), 'v')) : batch->erase(Table::kKeys, key))
+          (puts ? batch->put(Table::kKeys, key, incompressible(random.below(3000))) : batch->erase(Table::kKeys, key))
               .ok());
     }
     BOOST_REQUIRE(batch->commit().ok());

@@ -138,9 +138,7 @@ bool LmdbView::free_list_is_valid() {
 std::unique_ptr<Cursor> LmdbView::cursor(Table table) { return std::make_unique<LmdbCursor>(transaction_, table); }
 
 LmdbBatch::LmdbBatch(LmdbEnvironment& environment, MDB_txn* txn)
-    : environment_(environment),
-      transaction_{txn, environment, true, environment.page_loader()},
-      format_(environment.format_to_write()) {}
+    : environment_(environment), transaction_{txn, environment, true, environment.page_loader()} {}
 
 LmdbBatch::~LmdbBatch() {
   if (transaction_.txn == nullptr) return;
@@ -174,18 +172,15 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
   if (!std::exchange(position.looked_up, false)) look_up(position, key);
   // MDB_APPEND fills pages to the brim instead of splitting them in halves; it is for keys above all others.
   const bool append = key > std::string_view(position.bound);
-  const size_t header_bytes = environment_.has_checksums() ? EntryChecksum::kBytes : 0;
-  size += header_bytes;
+  size += EntryChecksum::kBytes;
   MDB_val wanted = to_val(key), value{size, nullptr};
   const unsigned flags = MDB_RESERVE | (append ? MDB_APPEND : 0u);
   const int code = change([&] { return mdb_cursor_put(position.cursor->handle(), &wanted, &value, flags); });
   if (code != MDB_SUCCESS) return fail(code, "put");
   note_changed(table, key);
-  if (header_bytes != 0) {
-    transaction_.unsealed = value;
-    transaction_.unsealed_checksum = EntryChecksum(table, key, size);
-    transaction_.unsealed_compressed = false;
-  }
+  transaction_.unsealed = value;
+  transaction_.unsealed_checksum = EntryChecksum(table, key, size);
+  transaction_.unsealed_compressed = false;
   if (append) position.bound = key;
   if (const size_t half_page = environment_.page_bytes_ / 2; size > half_page - kInlineMargin) {
     touched_bytes_ += size + kPageHeaderBytes + half_page;  // the last of its pages is half full on average
@@ -195,13 +190,12 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
   } else {
     note_leaf(position, value.mv_data);
   }
-  return static_cast<char*>(value.mv_data) + header_bytes;
+  return static_cast<char*>(value.mv_data) + EntryChecksum::kBytes;
 }
 
 Result<> LmdbBatch::put(Table table, std::string_view key, std::string_view value) {
-  std::optional<std::string_view> compressed;
-  if (format_ >= kCompressedFormat)
-    compressed = compress_entry(table, key.size(), value, environment_.page_bytes_, compressed_);
+  const std::optional<std::string_view> compressed =
+      compress_entry(table, key.size(), value, environment_.page_bytes_, compressed_);
   Result<> done = WriteBatch::put(table, key, compressed.value_or(value));
   if (done) transaction_.unsealed_compressed = compressed.has_value();
   return done;
@@ -244,7 +238,7 @@ int LmdbBatch::change(absl::FunctionRef<int()> call) {
 
 void LmdbBatch::note_changed(Table table, std::string_view key) {
   ++transaction_.changes;
-  if (is_chunk(table, key) && environment_.has_checksums()) changed_chunks_.emplace_back(key);
+  if (is_chunk(table, key)) changed_chunks_.emplace_back(key);
   if (environment_.changed_keys_) environment_.changed_keys_->emplace_back(table, key);
 }
 
@@ -253,9 +247,9 @@ uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kCountedPage
 uint64_t LmdbBatch::write_cost() const { return std::max(scattered_writes_, touched_bytes_ / kBytesPerRequest); }
 
 Result<> LmdbBatch::write_format() try {
-  if (format_ == environment_.format()) return {};
+  if (environment_.format() == kNewestFormat) return {};
   std::string number;
-  Encoder(number).u32(format_);
+  Encoder(number).u32(kNewestFormat);
   return put(Table::kMeta, kFormatKey, number);
 } catch (const DamagedData& damage) {
   return damage.error();
@@ -282,7 +276,7 @@ Result<> LmdbBatch::commit() {
   const int code = change([this] { return mdb_txn_commit(std::exchange(transaction_.txn, nullptr)); });
   Result<> result;
   if (code == MDB_SUCCESS) {
-    environment_.set_format(format_);
+    environment_.set_format(kNewestFormat);
     environment_.update_size();
     ++environment_.commits_;
   } else {

@@ -63,7 +63,6 @@ class LmdbBatch final : public WriteBatch {
   Result<> put(Table table, std::string_view key, std::string_view value) override;
   // Puts an entry of another file unchanged, with its checksums.
   Result<> put_stored(Table table, std::string_view key, std::string_view stored);
-  bool takes_short_heads() const override { return format_ >= kCompressedFormat; }
   Result<> erase(Table table, std::string_view key) override;
   uint64_t touched_pages() const override;
   uint64_t disk_cost() const override { return transaction_.loader.cost(); }
@@ -94,7 +93,6 @@ class LmdbBatch final : public WriteBatch {
 
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;
-  const uint32_t format_;  // of the file once this batch has committed
   std::string compressed_;
   std::array<Position, kTables> positions_;
   std::vector<std::string> changed_chunks_;

@@ -336,9 +336,7 @@ class MemoryMerge final : public StoreMerge {
 // ---- the store
 
 MemoryStore::MemoryStore(std::shared_ptr<MemoryDirectory> content, std::string path, std::shared_ptr<Disk> disk)
-    : Store(std::move(path), std::move(disk), kNewestFormat),
-      content_(std::move(content)),
-      size_bytes_(content_->file()->bytes()) {}
+    : Store(std::move(path), std::move(disk)), content_(std::move(content)), size_bytes_(content_->file()->bytes()) {}
 
 Result<std::unique_ptr<ReadView>> MemoryStore::read() {
   Result<std::unique_ptr<WalkableView>> view = read_walkable();

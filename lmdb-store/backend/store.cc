@@ -7,11 +7,8 @@
 
 namespace capstan::lmdb_store {
 
-Store::Store(std::string directory, std::shared_ptr<Disk> disk, uint32_t format)
-    : directory_(std::move(directory)),
-      disk_(disk ? std::move(disk) : std::make_shared<Disk>(posix_file_system())),
-      format_(format),
-      allowed_format_(format) {}
+Store::Store(std::string directory, std::shared_ptr<Disk> disk)
+    : directory_(std::move(directory)), disk_(disk ? std::move(disk) : std::make_shared<Disk>(posix_file_system())) {}
 
 Error Store::unusable(const std::string& why) const {
   return {ErrorCode::kCorrupt, data_path() + " cannot be used: " + why +

@@ -47,11 +47,8 @@ inline constexpr const char* kLockFile = "/lock.mdb";
 inline constexpr const char* kDamageMarker = "/damaged";  // damage has stopped the process
 // In Table::kMeta.
 inline constexpr std::string_view kFormatKey = "format";
-inline constexpr uint32_t kFormatWithoutChecksums = 2;
-inline constexpr uint32_t kChecksummedFormat = 3;
-inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is valid in it
-inline constexpr uint32_t kJsonEditsFormat = 5;   // the same entries; JSON documents may have edits
-inline constexpr uint32_t kNewestFormat = 6;      // the same entries; their text may be compacted
+inline constexpr uint32_t kFormatWithoutChecksums = 2;  // can only be read and rewritten
+inline constexpr uint32_t kNewestFormat = 6;            // every entry of the formats from 3 on is valid in it
 
 // Thrown by every read, also within a batch, that meets damage. It is an exception, like ColdData,
 // because pages are loaded deep inside commands. Where nothing catches it, the process ends rather than use the data.
@@ -127,8 +124,6 @@ class WriteBatch : public ReadView {
     if (!value.empty()) std::memcpy(*room, value.data(), value.size());
     return {};
   }
-  // Whether key rows may have the short heads of format 4.
-  virtual bool takes_short_heads() const { return true; }
   // No error if it is not there.
   [[nodiscard]] virtual Result<> erase(Table table, std::string_view key) = 0;
   // Estimates the pages that this batch has copied so far, in units of 4 KiB. They stay in memory until the commit.
@@ -204,7 +199,6 @@ class Store {
   // The same, with a claim for all pages in use. If the disk has no room for them, it claims the estimate of a new file
   // that frees space, if there is one. kFull: there is no room for either.
   Result<std::unique_ptr<StoreRewrite>> begin_salvage(std::optional<uint64_t> estimated_bytes = std::nullopt);
-  // Precondition: has_checksums().
   virtual Result<std::unique_ptr<StoreMerge>> begin_merge(MergeOptions options) = 0;
   // Rewrites the file without its free pages, while it is read and written. Its writer waits for one slice of the copy
   // at a time. kCorrupt: it is damaged and needs a salvage instead. kInvalid: cancelled.
@@ -221,13 +215,9 @@ class Store {
   Error unusable(const std::string& why) const;
 
   // --- formats
+  // Every batch and rewrite raises it to kNewestFormat.
   uint32_t format() const { return format_.load(std::memory_order_relaxed); }
-  bool has_checksums() const { return format() >= kChecksummedFormat; }
-  // The next batch or rewrite raises a format from 3 on to this one. Call it once no downgrade is possible.
-  void allow_format(uint32_t newer) {
-    if (newer > allowed_format_.load(std::memory_order_relaxed))
-      allowed_format_.store(newer, std::memory_order_relaxed);
-  }
+  bool has_checksums() const { return format() > kFormatWithoutChecksums; }
 
   // Damage was found, and the store has not been salvaged since. Any thread.
   bool damaged() const { return damaged_.load(std::memory_order_relaxed); }
@@ -239,17 +229,15 @@ class Store {
 
  protected:
   // Without `disk`, the store shares its disk with nobody.
-  Store(std::string directory, std::shared_ptr<Disk> disk, uint32_t format);
+  Store(std::string directory, std::shared_ptr<Disk> disk);
   const std::string& directory() const { return directory_; }
   void set_format(uint32_t format) { format_ = format; }
-  uint32_t allowed_format() const { return allowed_format_; }
   void clear_damage() { damaged_ = false; }
 
  private:
   const std::string directory_;
   const std::shared_ptr<Disk> disk_;
-  std::atomic<uint32_t> format_;
-  std::atomic<uint32_t> allowed_format_;
+  std::atomic<uint32_t> format_{kNewestFormat};
   std::atomic<bool> damaged_{false};
   CacheGauge cache_;
 };

@@ -39,7 +39,6 @@ class StoreRewrite {
 
 struct CompactionOptions {
   DiskClaim claim = {};
-  bool checksums = true;
   std::function<bool()> is_cancelled = [] { return false; };
 };
 

@@ -187,7 +187,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(size_and_touched_pages_follow_what_is_written, Kin
   // 1.2 to 1.3 MB in full leaves.
   BOOST_TEST(pages > 250u);
   BOOST_TEST(pages < 450u);
-  BOOST_REQUIRE(batch->put(Table::kKeys, "large", std::string(1 << 20, 'v')).ok());
+  BOOST_REQUIRE(batch->put(Table::kKeys, "large", incompressible(1 << 20)).ok());
   BOOST_TEST(batch->touched_pages() >= pages + 256);
   BOOST_TEST(batch->touched_pages() <= pages + 260);
   BOOST_REQUIRE(batch->commit().ok());
@@ -241,7 +241,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(a_compaction_frees_pages_and_new_keys_then_split_t
 
   const StoreStatistics packed = kind.store->statistics().value();
   Entries added;
-  for (uint64_t i = 0; i < 20; ++i) added[numbered(10'000 * i + 1)] = std::string(300, 'v');
+  for (uint64_t i = 0; i < 20; ++i) added[numbered(10'000 * i + 1)] = incompressible(300);
   put_all(*kind.store, Table::kKeys, added);
   BOOST_TEST(kind.store->statistics()->used_bytes >= packed.used_bytes + 20 * packed.page_bytes);
 }

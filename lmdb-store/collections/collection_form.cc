@@ -169,13 +169,12 @@ bool is_collection(std::string_view payload) {
   return in.ok() && form.count > 0 && form.count <= kMaxInline;
 }
 
-void append_collection_form(const CollectionForm& form, std::string& payload, RowHead head) {
+void append_collection_form(const CollectionForm& form, std::string& payload) {
   CHECK(!form.touched.empty(), "a collection of no log");
   const size_t begin = payload.size();
   const size_t ttl_bytes = form.has_ttl ? element_bytes(form.ttl, kFromZero) : 0;
   const bool has_deadlines = form.deadlines.count != 0;
-  const bool one_log =
-      head == RowHead::kShort && !form.large && form.touched.size() == 1 && form.touched[0].log == form.base.dot.log;
+  const bool one_log = !form.large && form.touched.size() == 1 && form.touched[0].log == form.base.dot.log;
   payload.resize(begin + kMaxFixedBytes + form.touched.size() * kLogNumberBytes + ttl_bytes +
                  (has_deadlines ? kMaxDeadlinesBytes : 0));
   char* to = payload.data() + begin;

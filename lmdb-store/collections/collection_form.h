@@ -79,9 +79,8 @@ struct CollectionForm {
 bool is_collection(std::string_view payload);
 // False: it is no collection, or malformed. Elements are not looked at. Views point into the payload.
 bool parse_collection_form(std::string_view payload, CollectionForm& form);
-// The short head is used where it can be: for an inline collection that one log has written.
-enum class RowHead : uint8_t { kShort, kLong };
-// Appends the payload. form.elements may not view `out`.
-void append_collection_form(const CollectionForm& form, std::string& out, RowHead head = RowHead::kShort);
+// Appends the payload, with the short head for an inline collection that one log has written. form.elements may not
+// view `out`.
+void append_collection_form(const CollectionForm& form, std::string& out);
 
 }  // namespace capstan::lmdb_store

@@ -11,7 +11,6 @@
 #include "lmdb-store/io/disk_pacer.h"
 #include "lmdb-store/io/file.h"
 #include "lmdb-store/keyspace/flush_merge.h"
-#include "lmdb-store/keyspace/long_heads.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -510,9 +509,7 @@ Result<> FlushJob::write_key(const TableRow& row) {
   if (!stored && row.absent()) return {};
   const RowStanding before = stored ? standing_of(row_payload(key, row.key(), *stored), hash, logs_) : RowStanding{};
   const RowStanding after = standing_of(row.payload(), hash, logs_);
-  const std::string_view payload =
-      batch_->takes_short_heads() ? row.payload() : with_long_head(row.payload(), encoded_);
-  if (Result<> done = put_payload(Table::kKeys, key, row.key(), payload); !done) return done;
+  if (Result<> done = put_payload(Table::kKeys, key, row.key(), row.payload()); !done) return done;
   ++rows_written_;
   if (Result<> done = count(row.sort_key, before, after); !done) return done;
   if (before.generation != after.generation) {

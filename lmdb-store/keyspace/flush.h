@@ -116,7 +116,7 @@ class FlushJob {
   // Optional. Runs on the flush thread before anything is written, to sync files that must not be older than LMDB.
   std::function<void()> prepare;
   PacedWork pace;              // once it is cancelled, the job fails with kInvalid unless it is nearly done
-  std::optional<Merge> merge;  // only for a store with checksums, and without clears()
+  std::optional<Merge> merge;  // only without clears()
 
   bool clears() const { return std::ranges::contains(cleared, true); }
   // From 0 to 1. In place, it counts only the pages of collections. Any thread.

@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "base/hash.h"
-#include "lmdb-store/keyspace/long_heads.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -87,8 +86,7 @@ Result<> FlushMerge::write_key(size_t number, StoreMerge::OldValue old, WriteBat
   note_change(static_cast<uint32_t>(number), before, standing_of(row.payload(), hash, logs_));
   ++rows_written_;
   if (row.absent()) return {};
-  return put_row(batch, Table::kKeys, key, row.key(),
-                 batch.takes_short_heads() ? row.payload() : with_long_head(row.payload(), buffer_));
+  return put_row(batch, Table::kKeys, key, row.key(), row.payload());
 }
 
 void FlushMerge::note_change(uint32_t row, const RowStanding& before, const RowStanding& after) {

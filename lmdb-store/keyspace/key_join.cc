@@ -204,7 +204,7 @@ bool KeyJoin::join_collection(KeyTarget& target, const KeyEffect& effect, const 
 }
 
 bool KeyJoin::join_long_string(KeyTarget& target, const KeyEffect& effect, const RecordHead& head, Replay replay) {
-  if (!StoredString::can_open(chunks_, target.row)) return false;
+  if (!StoredString::can_open(target.row)) return false;
   StoredString string(chunks_, *target.row);
   if (replay == Replay::kYes && contains(string.outline(), head.dot)) return true;
   if (effect.remove) {

@@ -156,7 +156,7 @@ void KeyWriter::store_string(KeyTarget& target, const StringForm& form, const Ro
 }
 
 bool KeyWriter::try_long_string(KeyTarget& target, const KeyState& state, const RowStanding& before) {
-  if (!LongString::can_hold(state) || !chunks_.writes_outlines()) return false;
+  if (!LongString::can_hold(state)) return false;
   StoredString string(chunks_, meta_.new_generation(), DirtySet::bucket_of(target.sort()));
   string.assign(state);
   store_outline(target, string, before);

@@ -199,7 +199,6 @@ void put_members(World& world, std::string_view key, int count) {
 
 std::unique_ptr<LmdbEnvironment> copy_to_file(Store& store, const std::string& directory) {
   auto file = open_environment(directory, {.syncs = false});
-  file->allow_format(kNewestFormat);
   for (unsigned i = 0; i < kTables; ++i) put_all(*file, static_cast<Table>(i), rows_of(store, static_cast<Table>(i)));
   return file;
 }

@@ -28,9 +28,7 @@ KeyState string_state(const StringForm& form, const LogDictionary& logs) {
   return state;
 }
 
-bool StoredString::can_open(const StringChunks& chunks, const TableRow* row) {
-  return row != nullptr && string_rows(row->payload()) && chunks.writes_outlines();
-}
+bool StoredString::can_open(const TableRow* row) { return row != nullptr && string_rows(row->payload()); }
 
 StoredString::StoredString(StringChunks& chunks, const TableRow& row)
     : chunks_(&chunks), bucket_(DirtySet::bucket_of(row.sort_key)) {

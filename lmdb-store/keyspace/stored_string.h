@@ -16,7 +16,7 @@ KeyState string_state(const StringForm& form, const LogDictionary& logs);
 class StoredString final : public LongString {
  public:
   // Whether the row, which may be nullptr, is a string with element rows that can be amended in place.
-  static bool can_open(const StringChunks& chunks, const TableRow* row);
+  static bool can_open(const TableRow* row);
   // Precondition: string_rows() accepts the row.
   StoredString(StringChunks& chunks, const TableRow& row);
   // An empty one, for assign().

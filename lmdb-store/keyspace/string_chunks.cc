@@ -16,8 +16,6 @@ std::string chunk_row_key(uint64_t generation, uint32_t chunk) {
   return key;
 }
 
-bool StringChunks::writes_outlines() const { return rows_.store().has_checksums(); }
-
 void StringChunks::fail_missing() const { rows_.store().fail_damaged("a chunk of a string is missing"); }
 
 bool StringChunks::read(const StringForm& form, uint64_t offset, uint64_t size, std::string& out,

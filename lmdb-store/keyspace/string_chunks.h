@@ -21,8 +21,6 @@ class StringChunks {
   StringChunks(RowCache& rows, const LogDictionary& logs) : rows_(rows), logs_(logs) {}
 
   const LogDictionary& logs() const { return logs_; }
-  // Whether key rows may use the outline form. False while the previous release must be able to read the store.
-  bool writes_outlines() const;
 
   // Appends up to `size` bytes from `offset` to `out`. Returns false if chunks have to be fetched first, and adds them
   // to `missing`.

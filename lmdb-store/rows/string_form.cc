@@ -45,23 +45,4 @@ bool parse_string_value(Decoder& in, StringForm& form) {
   return parse_string_value(in, form);
 }
 
-void append_long_string_form(const StringForm& form, std::string& payload) {
-  Encoder out(payload);
-  const auto write_version = [&out](const LogNumber& dot, Hlc stamp) {
-    out.u16(dot.log);
-    out.u64(dot.number);
-    out.u64(stamp.value);
-  };
-  out.u8(form.shape);
-  write_version(form.dot, form.hlc);
-  if (form.has(kShapeAmended)) out.u64(form.amended_last);
-  if (form.has(kShapeTtl)) {
-    write_version(form.ttl_dot, form.ttl_hlc);
-    out.u64(static_cast<uint64_t>(form.expire_at_ms));
-  }
-  if (!form.has(kShapeChunked)) return out.raw(form.value);
-  out.u64(form.generation);
-  out.u64(form.size);
-}
-
 }  // namespace capstan::lmdb_store

@@ -128,7 +128,4 @@ inline char* write_string_head(char* to, const StringForm& form) {
   return to;
 }
 
-// Appends the whole payload, with the long head of formats 2 and 3.
-void append_long_string_form(const StringForm& form, std::string& payload);
-
 }  // namespace capstan::lmdb_store

@@ -2,12 +2,40 @@
 
 #include <boost/test/unit_test.hpp>
 
-#include "lmdb-store/keyspace/long_heads.h"
 #include "lmdb-store/testing/keyspace_testing.h"
 
 namespace capstan::lmdb_store {
 
 BOOST_AUTO_TEST_SUITE(string_form_test)
+
+namespace {
+
+// The payload as formats 2 and 3 store it.
+std::string with_long_head(const StringForm& form) {
+  std::string payload;
+  Encoder out(payload);
+  const auto write_version = [&out](const LogNumber& dot, Hlc stamp) {
+    out.u16(dot.log);
+    out.u64(dot.number);
+    out.u64(stamp.value);
+  };
+  out.u8(form.shape);
+  write_version(form.dot, form.hlc);
+  if (form.has(kShapeAmended)) out.u64(form.amended_last);
+  if (form.has(kShapeTtl)) {
+    write_version(form.ttl_dot, form.ttl_hlc);
+    out.u64(static_cast<uint64_t>(form.expire_at_ms));
+  }
+  if (form.has(kShapeChunked)) {
+    out.u64(form.generation);
+    out.u64(form.size);
+  } else {
+    out.raw(form.value);
+  }
+  return payload;
+}
+
+}  // namespace
 
 BOOST_AUTO_TEST_CASE(both_heads_keep_every_field_and_refuse_truncation) {
   Random random(1);
@@ -27,11 +55,11 @@ BOOST_AUTO_TEST_CASE(both_heads_keep_every_field_and_refuse_truncation) {
     char buffer[kMaxShortHeadBytes];
     const std::string head(buffer, write_string_head(buffer, form));
     const std::string payload = head + (form.has(kShapeChunked) ? "" : "value");
-    std::string expected, converted;
-    append_long_string_form(form, expected);
-    BOOST_REQUIRE(!is_collection(payload) && with_long_head(payload, converted) == expected);
+    const std::string long_payload = with_long_head(form);
     StringForm parsed;
-    BOOST_REQUIRE(parse_string_form(expected, parsed) &&
+    BOOST_REQUIRE(!is_collection(payload) && parse_string_form(payload, parsed));
+    BOOST_REQUIRE(with_long_head(parsed) == long_payload);
+    BOOST_REQUIRE(parse_string_form(long_payload, parsed) &&
                   std::string(buffer, write_string_head(buffer, parsed)) == head);
     BOOST_REQUIRE(!parse_string_form(head.substr(0, random.below(head.size())), parsed));
   }
@@ -43,19 +71,6 @@ BOOST_AUTO_TEST_CASE(a_short_head_has_these_bytes) {
   const StringForm form{kShapeTtl, {2, 0x1234}, stamp, 0, {2, 0x1235}, stamp, stamp.ms() + 3};
   char head[kMaxShortHeadBytes];
   BOOST_TEST(std::string_view(head, write_string_head(head, form)) == "\x54\x11\x34\x12\1\2\3\4\5\6\7\x08\2\2\0\6"sv);
-}
-
-BOOST_FIXTURE_TEST_CASE(a_collection_converts_to_its_long_head_and_back, keyspace_testing::Fixture) {
-  add_members("set", 2);
-  expire(0, "set", 5000);
-  add_members("set", 3);
-  const std::string_view payload = find("set").row->payload();
-  std::string converted, again;
-  CollectionForm form;
-  BOOST_REQUIRE(parse_collection_form(with_long_head(payload, converted), form));
-  BOOST_TEST((converted[0] == (kShapeInline | kShapeTtl) && converted.size() >= payload.size() + 20));
-  append_collection_form(form, again);
-  BOOST_TEST(again == payload);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_row_grows_and_shrinks_across_the_limits_of_its_header, keyspace_testing::Fixture) {

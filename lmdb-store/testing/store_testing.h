@@ -8,6 +8,7 @@
 #include <memory>
 #include <string>
 
+#include "base/random.h"
 #include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/backend/store.h"
 
@@ -65,6 +66,14 @@ inline Entries rows_of(Store& store, Table table) { return all_of(*view_of(store
 inline std::string numbered(uint64_t number) {
   std::string digits = std::to_string(number);
   return std::string(12 - digits.size(), '0') + digits;
+}
+
+// A value that takes as much space in a data file as it has bytes.
+inline std::string incompressible(size_t bytes) {
+  Random random(bytes);
+  std::string value(bytes, '\0');
+  for (char& byte : value) byte = static_cast<char>(random.next());
+  return value;
 }
 
 inline bool has(ReadView& view, Table table, std::string_view key, std::string_view value) {

@@ -208,9 +208,8 @@ bool Effects::extends(const ElementEffect& earlier, const ElementEffect& amend) 
   }
   if (earlier.action == Action::kAssign) return amend.action != Action::kBits && earlier.anchor == amend.anchor;
   if (earlier.action == Action::kExpire || amend.action == Action::kExpire) return earlier.anchor == amend.anchor;
-  if (splice_lists_ && earlier.splices() && amend.action == Action::kSplice) return earlier.anchor == amend.anchor;
+  if (earlier.splices() && amend.action == Action::kSplice) return earlier.anchor == amend.anchor;
   if (earlier.action != amend.action || earlier.anchor != amend.anchor) return false;
-  if (amend.action == Action::kSplice) return overlap_or_touch(earlier, amend);
   return amend.action == Action::kBits || may_sum(earlier.addend, amend.addend, record_.dot.log);
 }
 

@@ -39,10 +39,8 @@ class Effects {
   // Whether may_amend() would accept this add or splice after an assign() of the element.
   bool may_assign(Database database, std::string_view key, const ElementEffect& amend) const;
   // Replaces the record's add or splices of the element by an assignment of their result: `value`, the anchor version's
-  // own value without contributions. Precondition: may_assign(), and all nodes support Capability::kAssignments.
+  // own value without contributions. Precondition: may_assign().
   void assign(Database database, std::string_view key, const ElementEffect& amend, std::string_view value);
-  // Lets splices with gaps between them become one list. All nodes must support Capability::kSpliceLists.
-  void allow_splice_lists(bool allowed) { splice_lists_ = allowed; }
   // What this record does to that element so far; nullptr if nothing. Valid until the next change.
   const ElementEffect* find(Database database, std::string_view key, ElementKind kind, std::string_view id) const;
   // What it does to that key so far (removal and elements); nullptr if nothing but perhaps a clear of its database.
@@ -139,7 +137,6 @@ class Effects {
   };
 
   Record record_;
-  bool splice_lists_ = false;
   size_t expected_arguments_ = 0;
   size_t added_elements_ = 0;
   size_t added_bytes_ = 0;  // of all elements that were passed in, with their values

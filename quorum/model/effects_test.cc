@@ -257,11 +257,20 @@ BOOST_AUTO_TEST_CASE(splices_that_touch_or_overlap_are_one) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(splices_with_a_gap_are_a_list) {
+  for (const uint64_t offset : {8u, 15u}) {
+    Building effects;
+    effects.element(0, "k", splice_at(10, "abcd"));
+    BOOST_REQUIRE(effects.may_amend(0, "k", splice_at(offset, "x")));
+    effects.element(0, "k", splice_at(offset, "x"));
+    BOOST_TEST(show(effects) == "splices");
+  }
+}
+
 BOOST_AUTO_TEST_CASE(what_no_single_mutation_says_must_be_put) {
   Building effects;
   effects.element(0, "k", splice_at(10, "abcd"));
-  BOOST_TEST(!effects.may_amend(0, "k", splice_at(15, "x")));
-  BOOST_TEST(!effects.may_amend(0, "k", splice_at(8, "x")));
+  BOOST_TEST(!effects.may_amend(0, "k", splice_at(14, "x", Dot{kR, 2})));
   BOOST_TEST(!effects.may_amend(0, "k", add(1)));
   effects.begin();
   effects.element(0, "k", add(1));

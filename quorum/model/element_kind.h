@@ -6,8 +6,6 @@
 #include <iterator>
 #include <string_view>
 
-#include "base/protocol_version.h"
-
 namespace capstan {
 
 // The numbers are part of the journal's and LMDB's format.
@@ -33,7 +31,6 @@ struct KindTraits {
   std::string_view type;  // as TYPE replies it
   std::string_view element;
   uint8_t properties = 0;
-  ProtocolVersion since = kOldestProtocol;  // from which records may have it
 };
 
 inline constexpr KindTraits kKindTraits[] = {
@@ -42,19 +39,16 @@ inline constexpr KindTraits kKindTraits[] = {
     {"set", "member", KindTraits::kHasId},
     {"zset", "score", KindTraits::kHasId | KindTraits::kNumbers},
     {"list", "list item", KindTraits::kHasId | KindTraits::kOrderedById},
-    {"stream", "stream entry", KindTraits::kHasId | KindTraits::kOrderedById, first_version(Capability::kStreams)},
+    {"stream", "stream entry", KindTraits::kHasId | KindTraits::kOrderedById},
     {"none", "expiry"},
-    {"ReJSON-RL", "JSON member", KindTraits::kHasId | KindTraits::kNumbers, first_version(Capability::kNewCommands)},
-    {"MBbloom--", "filter part", KindTraits::kHasId | KindTraits::kOrderedById,
-     first_version(Capability::kNewCommands)},
+    {"ReJSON-RL", "JSON member", KindTraits::kHasId | KindTraits::kNumbers},
+    {"MBbloom--", "filter part", KindTraits::kHasId | KindTraits::kOrderedById},
 };
 inline constexpr unsigned kElementKinds = std::size(kKindTraits);
 
 // Precondition: the kind is known.
 constexpr const KindTraits& kind_traits(ElementKind kind) { return kKindTraits[static_cast<unsigned>(kind)]; }
 constexpr std::string_view kind_name(ElementKind kind) { return kind_traits(kind).type; }
-// No release with an earlier protocol version can read it.
-constexpr bool is_new_kind(ElementKind kind) { return supports(kind_traits(kind).since, Capability::kNewCommands); }
 
 // All of these are false for an unknown kind.
 constexpr bool has_property(ElementKind kind, KindTraits::Property property) {

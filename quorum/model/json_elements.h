@@ -18,10 +18,10 @@ inline constexpr std::string_view kJsonOrderPrefix = "\xffo";
 inline constexpr std::string_view kJsonNextId = "\xffn";
 
 // An edit changes a part of a member's text (formats/json/elements.h). A document's edits come before its other
-// elements, in the order of their ids. They are written from Capability::kJsonEdits on.
+// elements, in the order of their ids.
 inline constexpr std::string_view kJsonEditPrefix = "\377e";
-// The value of the edits that need Capability::kJsonCompaction: the mark of a member with compacted text, and the cut
-// of an array. No other element of a document has this value, so backups recognise them by it.
+// The value of two edits: the mark of a member with compacted text, and the cut of an array. No other element of a
+// document has this value, so backups recognise them by it.
 inline constexpr std::string_view kJsonCompactedMark = "~";
 
 constexpr bool is_json_edit(std::string_view id) { return id.starts_with(kJsonEditPrefix); }

@@ -30,7 +30,7 @@ inline constexpr int64_t kNeverExpires = -1;
 inline constexpr uint64_t kMaxValueBytes = uint64_t{512} << 20;
 
 // The kind of write that created a version, where it matters to concurrent writes. The numbers are stored. Only
-// replicated shards at Capability::kSiblingResolution or later write anything but kUnmarked.
+// replicated shards write anything but kUnmarked, and their data from release 0.1 is all unmarked.
 enum class Origin : uint8_t {
   kUnmarked = 0,
   kSet = 1,      // a string that also counts as writing `ttl = never`, with the same timestamp
@@ -91,8 +91,8 @@ struct ElementEffect {
   Number addend;
   // splice: byte offset. Only strings, only in R; offset + size ≤ kMaxValueBytes.
   uint64_t offset = 0;
-  // Only hash fields, from Capability::kNewCommands on. put: the version's deadline. expire, add, assign: the anchor's
-  // new deadline, unless it is the default.
+  // Only hash fields. put: the version's deadline. expire, add, assign: the anchor's new deadline, unless it is the
+  // default.
   Deadline deadline = {};
 
   // A put or removal in a collection, of which the id and the value say everything.
@@ -134,7 +134,7 @@ struct Record {
   // Of log R: this writer is gone for good, and its log ends at that number, 0 if nobody has any of it
   // (retired_writers.h).
   std::optional<Dot> retires;
-  // Only in log R, from Capability::kTransactions on. `hlc` is then the commit time, which all shards' parts share.
+  // Only in log R. `hlc` is then the commit time, which all shards' parts share.
   std::optional<EarlierEvaluation> evaluated;
 
   bool has_effect() const { return !clears.empty() || !keys.empty(); }

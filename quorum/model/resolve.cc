@@ -210,10 +210,10 @@ bool can_stand_alone(const Versions& versions, const Sibling& chosen) {
          deadline_of(parts_of(versions, chosen)) == deadline_of(versions);
 }
 
-std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen, bool by_dot) {
+std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen) {
   if (mutant(Mutant::kStrongReadKeepsLosers)) return std::nullopt;
   ElementEffect fix;
-  if (!can_stand_alone(versions, chosen) || (!by_dot && chosen.parts.size() < versions.size())) {
+  if (!can_stand_alone(versions, chosen)) {
     fix.value = chosen.value;
     fix.stamp = chosen.hlc;  // a read must not outrank a later concurrent write
     fix.deadline.at_ms = deadline_of(versions);
@@ -221,7 +221,7 @@ std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling&
   }
   fix.action = ElementEffect::Action::kRemove;
   fix.has_over = true;
-  const bool binds = by_dot && !mutant(Mutant::kStrongReadLeavesSumUnbound);
+  const bool binds = !mutant(Mutant::kStrongReadLeavesSumUnbound);
   for (const Version& version : versions) {
     if (!has_part(chosen, version.dot)) {
       fix.over.push_back(version.dot);

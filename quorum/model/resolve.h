@@ -56,8 +56,8 @@ bool can_stand_alone(const Versions& versions, const Sibling& chosen);
 
 // Returns the mutation after which no other sibling can surface, or nullopt if none is needed. It removes the losers by
 // dot and binds the winner's parts. It overwrites all versions instead, with a view of `chosen.value`, if they cannot
-// stand alone or if peers do not support removal by dot. The caller sets the kind and the id.
-std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen, bool by_dot = true);
+// stand alone. The caller sets the kind and the id.
+std::optional<ElementEffect> fix_winner(const Versions& versions, const Sibling& chosen);
 
 // Whether a score depends on the policy, or a STRONG read of it needs fix_winner().
 bool is_contested_score(const Versions& versions);

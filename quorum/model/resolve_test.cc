@@ -107,14 +107,6 @@ BOOST_AUTO_TEST_CASE(manual_refuses_only_different_values) {
   BOOST_TEST(!resolve(Policy::kManual, counters, ElementKind::kString).refused);
 }
 
-BOOST_AUTO_TEST_CASE(older_peers_get_a_put_instead_of_a_removal_by_dot) {
-  const Versions versions = siblings({"a", "b"});
-  const Sibling chosen = siblings_of(versions, ElementKind::kString).back();
-  const ElementEffect fix = fix_winner(versions, chosen, false).value();
-  BOOST_TEST((fix.action == ElementEffect::Action::kPut && !fix.has_over && fix.stamp == versions[0].hlc));
-  BOOST_TEST(fix.value == "a");
-}
-
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

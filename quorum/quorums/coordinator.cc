@@ -280,7 +280,7 @@ bool QuorumCoordinator::needs_another_probe(NodeIndex node) const {
   if (replica.answered < replica.sent || replica.acknowledged < last_write_round_ || !reachable(node)) return true;
   return std::any_of(open_reads_.begin(), open_reads_.end(), [&](const auto& round) {
     const std::optional<ProbeReply>& reply = round->replies[node];
-    // Older releases do not withdraw a tail that was replaced.
+    // The reply that withdraws a replaced tail may be lost.
     return !reply || reply->state != ReplicaState::kComplete || awaits_raft_tail(*round, node);
   });
 }

@@ -310,7 +310,7 @@ BOOST_AUTO_TEST_CASE(a_later_probe_finds_that_a_raft_tail_was_replaced) {
   ReadTicket ticket = cluster.read(0, "k");
   cluster.run(100);
   cluster.all[1].tail = {};
-  cluster.all[1].responder.link_changed(0);  // it withdraws nothing, like an older release
+  cluster.all[1].responder.link_changed(0);  // it forgets the tail, and so withdraws nothing
   cluster.run(25);
   BOOST_TEST(cluster.is(Status::kMet, ticket));
 }

@@ -88,7 +88,7 @@ void write_cluster(InfoText& text, const InfoContext& context) {
   text.field("cluster_enabled", context.reports_cluster() ? 1 : 0);
   const Peers* const peers = context.node.peers();
   if (peers == nullptr) return;
-  text.field("cluster_protocol_version", peers->compatibility().version());
+  text.field("cluster_protocol_version", context.node.active_protocol().version());
   text.field("cluster_resolve_policy_mismatch", peers->compatibility().nodes_with_other_policies());
 }
 

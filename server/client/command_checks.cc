@@ -5,13 +5,13 @@
 
 #include "base/text.h"
 #include "quorum/quorums/token.h"
+#include "server/acl/user.h"
 #include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
 #include "server/client/redirector.h"
 #include "server/client/row_room.h"
 #include "server/client/write_pause.h"
-#include "server/commands/data/common/scan_options.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/misplaced_level.h"
@@ -54,12 +54,10 @@ bool is_offered(const Session& session, const CommandSpec& spec) {
 std::string check_request_id(const Session& session, const CommandSpec& spec, RequestId& id) {
   const bool is_queued = session.has(kInMulti) && (spec.flags & kNotQueued) == 0;
   if (id.is_token()) {
-    if (!supports(session.host.turn().protocol_version(), Capability::kTokens))
-      return "ERR ONCE is not available until all nodes are upgraded to protocol version 6";
     id.bind_token(session.user->name(), session.host.settings().once_ttl_ms);
   } else if (is_queued) {
     return "ERR in MULTI, ID belongs to EXEC";
-  } else if (supports(session.host.turn().protocol_version(), Capability::kUserIds)) {
+  } else if (session.host.turn().active_protocol().supports(Capability::kUserIds)) {
     id.bind_name(session.user->name());
   }
   const std::optional<Consistency>& named = session.queue_named_level;
@@ -118,15 +116,7 @@ CommandChecks::Next CommandChecks::validate(Connection& connection, Request& req
   const bool answered =
       strip_prefix(connection, request) == Next::kAnswered || resolve(connection, request) == Next::kAnswered ||
       strip_trailing(connection, request) == Next::kAnswered || check(connection, request) == Next::kAnswered;
-  if (answered) return Next::kAnswered;
-  const CommandSpec& spec = *request.spec;
-  if (spec.join == Join::kCursor && !supports(host_.turn().protocol_version(), Capability::kTokens) &&
-      parse_scan_options(request.words.subspan(2)).with_siblings) [[unlikely]] {
-    reject(connection, "ERR SCAN with SIBLINGS is not available until all nodes are upgraded to protocol version 6",
-           &spec);
-    return Next::kAnswered;
-  }
-  return check_misplaced_level(connection, request);
+  return answered ? Next::kAnswered : check_misplaced_level(connection, request);
 }
 
 CommandChecks::Next CommandChecks::check_misplaced_level(Connection& connection, const Request& request) {

@@ -424,7 +424,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
     checks_.reject(connection, kAbandonedError);
     return true;
   }
-  if ((host_.flags() & kShuttingDown) != 0 || host_.redirector().waits_for_version(arguments_[0])) {
+  if ((host_.flags() & kShuttingDown) != 0) {
     session.set(kPostponed);
     return false;
   }
@@ -516,7 +516,7 @@ Result<Router::Route> route_transaction(const Session& session, const Consistenc
   Router::TransactionRoute route(session.host.router());
   for (const TransactionCommand& command : session.queue) route.add(*command.spec, command.arguments.words());
   for (const WatchedKey& key : session.watched.keys()) route.add_key(key.name);
-  return route.route(session.host.turn().reach(consistency.level, session.is_confined() && !consistency.id));
+  return route.route(reach_of(consistency.level, session.is_confined() && !consistency.id));
 }
 
 Result<Router::Route> Dispatcher::find_route(const Session& session, const Request& request) const {
@@ -524,7 +524,7 @@ Result<Router::Route> Dispatcher::find_route(const Session& session, const Reque
   if (request.spec->scope != Scope::kConnection) {
     const bool confined = session.is_confined() && !lifts_confinement(request.consistency, *request.spec) &&
                           !host_.redirector().scans_once(*request.spec, request.consistency);
-    const Router::Reach reach = host_.turn().reach(request.consistency.level, confined);
+    const Router::Reach reach = reach_of(request.consistency.level, confined);
     const bool runs_once = reach == Router::Reach::kStrong && request.consistency.id;
     return router.route(*request.spec, request.words, runs_once ? Router::Reach::kOnce : reach);
   }

@@ -18,7 +18,7 @@ bool spans_keyspace(const CommandSpec& spec) {
 }  // namespace
 
 Redirector::Redirector(ClientContext& context, std::function<void()> resume)
-    : context_(context), resume_(std::move(resume)), started_ms_(monotonic_ms()) {
+    : context_(context), resume_(std::move(resume)) {
   adopt_slot_table(context.slot_table());
 }
 
@@ -44,13 +44,6 @@ bool Redirector::covers(const Publication& publication) const {
   if (!key_in_channel && !channel.starts_with("__keyevent@")) return true;
   const std::string_view key = key_in_channel ? channel.substr(channel.find(':') + 1) : publication.message;
   return covers(context_.router().shard_of(key));
-}
-
-bool Redirector::waits_for_version(std::string_view command) {
-  const bool waits = !supports(context_.turn().protocol_version(), Capability::kTransactions) &&
-                     monotonic_ms() - started_ms_ < 1000 && !same_word(command, "ping");
-  has_waiting_ |= waits;
-  return waits;
 }
 
 Redirector::Verdict Redirector::check(const Session& session, const CommandSpec& spec,
@@ -100,8 +93,7 @@ bool Redirector::scans_all_shards(const Session& session, const CommandSpec& spe
 }
 
 bool Redirector::scans_once(const CommandSpec& spec, const Consistency& consistency) const {
-  return consistency.id && spec.is(kSpansKeyspace) && (spec.flags & kWrite) == 0 &&
-         supports(context_.turn().protocol_version(), Capability::kRepeatedWaits);
+  return consistency.id && spec.is(kSpansKeyspace) && (spec.flags & kWrite) == 0;
 }
 
 // A cluster client sends the same request to every master, so each node's reply is remembered separately.

@@ -53,9 +53,6 @@ class Redirector {
   // False for a keyspace notification about a shard that is not covered.
   bool covers(const Publication& publication) const;
 
-  // A node with an empty directory would refuse the commands of later protocol versions, until a peer has stated the
-  // cluster's. So in its first second, all commands but PING wait for that, like those that wait for a leader.
-  bool waits_for_version(std::string_view command);
   // An empty verdict lets the command run.
   Verdict check(const Session& session, const CommandSpec& spec, std::span<const std::string_view> words,
                 const BasicConsistency& consistency);
@@ -82,7 +79,6 @@ class Redirector {
   const std::function<void()> resume_;
   AddressOf address_of_;
   std::vector<Entry> shards_;  // by id
-  int64_t started_ms_;
   bool has_waiting_ = false;
 };
 

@@ -29,13 +29,10 @@ void find_address(ClientHost& host, uint64_t client, unsigned workers_left, cons
             [=](ClientHost& next) { find_address(next, client, workers_left - 1, take); });
 }
 
-// Before Capability::kCallerNames, a forwarded script names only a restricted user.
 void audit_script_call(ClientHost& host, const Call& call, std::string_view reply) {
   constexpr unsigned kIdBits = ChangeNotices::kClientIdBits;
   const uint64_t origin = call.client >> kIdBits;  // the forwarding node's number plus 1
-  std::string user(origin == 0 || supports(host.turn().protocol_version(), Capability::kCallerNames) ? acl::kDefaultUser
-                                                                                                     : "");
-  if (call.caller != nullptr) user = call.caller->name;
+  const std::string user(call.caller != nullptr ? std::string_view(call.caller->name) : acl::kDefaultUser);
   const TakeAddress write = [&log = host.shared().audit(), database = call.selected_database(), spec = call.spec, user,
                              outcome = AuditLog::outcome_of(reply),
                              arguments = std::make_shared<OwnedArguments>(call.args)](const std::string& address) {

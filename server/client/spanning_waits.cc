@@ -59,8 +59,7 @@ void SpanningWaits::attempt(Wait& wait, bool tentative) {
   wait.command->arrived_ms = 0;  // each later attempt has its own timeout
   task->spans = true;
   task->spanning.edit().tentative = tentative;
-  if (!tentative && supports(host_.turn().protocol_version(), Capability::kRepeatedWaits))
-    task->blocking.edit().unblock = wait.ending;
+  if (!tentative) task->blocking.edit().unblock = wait.ending;
   task->on_done = [](ClientHost& origin, Task& done, std::string_view reply) {
     origin.spanning_waits().on_attempted(done, reply);
   };

@@ -4,11 +4,6 @@
 
 namespace capstan {
 
-bool feeds_released_link(const lmdb_store::Keyspace& keyspace) {
-  return keyspace.slots().keys(kFeedDatabase) != 0 &&
-         keyspace.slots().at(kFeedDatabase, slot_of(kReleasedLinkKey)).keys != 0;
-}
-
 std::string BulkIntent::encode() const {
   std::string bytes;
   Encoder out(bytes);

@@ -13,15 +13,10 @@
 
 namespace capstan {
 
-// Exists in kFeedDatabase while a standby may know neither kChange nor the deadlines of fields
-// (server/feed/released_link.h).
-inline constexpr std::string_view kReleasedLinkKey = "released-link";
-bool feeds_released_link(const lmdb_store::Keyspace& keyspace);
-
 enum class BulkAction : uint8_t {
   kReplace = 0,  // puts elements
   kRemove = 1,
-  kChange = 2,  // puts elements of a stream, and removes those with an empty value; needs Capability::kStreamIndexes
+  kChange = 2,  // puts elements of a stream, and removes those with an empty value
 };
 
 // Marks a bulk write as committed.

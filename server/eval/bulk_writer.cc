@@ -12,11 +12,8 @@ constexpr size_t kUnstagedChunks = 4;
 }  // namespace
 
 bool BulkWriter::is_available(Evaluation& evaluation, BulkAction action) {
-  const lmdb_store::Keyspace& keyspace = evaluation.keyspace();
-  if (action == BulkAction::kChange && (feeds_released_link(keyspace) || !evaluation.log().agreed())) return false;
-  const ProtocolVersion needed = action == BulkAction::kChange ? first_version(Capability::kStreamIndexes)
-                                                               : first_version(Capability::kBulkWrites);
-  return evaluation.protocol_version() >= needed && !keyspace.damage().damaged();
+  if (action == BulkAction::kChange && !evaluation.log().agreed()) return false;
+  return !evaluation.keyspace().damage().damaged();
 }
 
 BulkWriter::BulkWriter(LogId log, const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements)

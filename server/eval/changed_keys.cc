@@ -148,7 +148,7 @@ std::unique_ptr<ChangedString> ChangedKeys::join_long_string(const KeyEffect& ef
   std::unique_ptr<ChangedString> changed;
   if (pending != nullptr) {
     if (pending->long_string() != nullptr) changed = std::make_unique<ChangedString>(pending->long_string());
-  } else if (lmdb_store::StoredString::can_open(keyspace_.chunks(), row)) {
+  } else if (lmdb_store::StoredString::can_open(row)) {
     changed = std::make_unique<ChangedString>(keyspace_, *row);
   }
   return changed && changed->apply(effect, writes_.head()) ? std::move(changed) : nullptr;

@@ -45,7 +45,7 @@ bool ChangedString::change(const ElementEffect& effect, const RecordHead& head, 
 void ChangedString::applied(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow* row, uint64_t number) {
   if (!stored_) return;
   stored_.reset();
-  if (lmdb_store::StoredString::can_open(keyspace.chunks(), row)) stored_.emplace(keyspace.chunks(), *row);
+  if (lmdb_store::StoredString::can_open(row)) stored_.emplace(keyspace.chunks(), *row);
   for (; !touched_.empty() && touched_.front().first <= number; touched_.pop_front()) {
     const auto block = blocks_.find(touched_.front().second);
     if (block->second.record == touched_.front().first) blocks_.erase(block);
@@ -60,7 +60,7 @@ void ChangedString::lift() {
 
 bool ChangedString::lay_over(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow* row) {
   if (!former_outline_) return true;
-  if (lmdb_store::StoredString::can_open(keyspace.chunks(), row)) stored_.emplace(keyspace.chunks(), *row);
+  if (lmdb_store::StoredString::can_open(row)) stored_.emplace(keyspace.chunks(), *row);
   return has_former_source();
 }
 

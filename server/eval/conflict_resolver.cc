@@ -44,7 +44,7 @@ Sibling ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::strin
     if (kind != ElementKind::kJson || id != kJsonRootId) refused_element_ = id;
   }
   if (strong_ && !(resolution.all_equal && keep_equal)) {
-    add_fix(key, kind, id, fix_winner(versions, resolution.chosen, by_dot_));
+    add_fix(key, kind, id, fix_winner(versions, resolution.chosen));
   }
   conflicts_read_ += !resolution.all_equal;
   return std::move(resolution.chosen);
@@ -88,8 +88,8 @@ void ConflictResolver::read_ttl(const KeyRef& key, const Versions& versions, int
     kept.hlc = std::max(kept.hlc, version.hlc);
   }
   if (kept.parts.size() == versions.size()) return;
-  std::optional<ElementEffect> fix = kept.parts.empty() ? ElementEffect{.action = ElementEffect::Action::kRemove}
-                                                        : fix_winner(versions, kept, by_dot_);
+  std::optional<ElementEffect> fix =
+      kept.parts.empty() ? ElementEffect{.action = ElementEffect::Action::kRemove} : fix_winner(versions, kept);
   if (fix) fix->binds.clear();  // equal times are alternatives, not parts of a sum
   add_fix(key, ElementKind::kTtl, {}, std::move(fix));
 }
@@ -142,13 +142,12 @@ bool ConflictResolver::anchor(const KeyRef& key, const Versions& versions, LogId
   amend.anchor = before.dot;
   if ((strong_ ? !can_stand_alone(versions, before) : before.computed()) || !is_exact(parts_of(versions, before)))
     return false;
-  const bool has_losers = before.parts.size() < versions.size();
   if (strong_) {
     // Equal siblings go too: they are about to differ.
-    add_fix(key, amend.kind, amend.id, fix_winner(versions, before, by_dot_));
-    return by_dot_ || !has_losers;
+    add_fix(key, amend.kind, amend.id, fix_winner(versions, before));
+    return true;
   }
-  if (!has_losers) return true;
+  if (before.parts.size() == versions.size()) return true;
   // A weak write must not remove losers by dot: two replicas could remove each other's winner.
   Versions amended = versions;
   join_element(amended, amend, {Dot{log, UINT64_MAX}, Hlc(), Clock()}, Replay::kNo);

@@ -29,14 +29,11 @@ class ConflictResolver {
   using KeyFixes = std::map<std::pair<ElementKind, std::string>, Fix>;
   using Fixes = std::map<std::pair<Database, std::string>, KeyFixes>;
 
-  // by_dot: all nodes understand removal by dot.
-  void begin_record(bool strong, bool by_dot) {
+  void begin_record(bool strong) {
     strong_ = strong;
-    by_dot_ = by_dot;
     if (has_outcome()) [[unlikely]]
       reset();
   }
-  bool removes_by_dot() const { return by_dot_; }
   // `rules` may be nullptr, and outlives the command.
   void begin_command(const ResolveRules* rules) {
     rules_ = rules;
@@ -99,7 +96,6 @@ class ConflictResolver {
 
   const ResolveRules* rules_ = nullptr;
   bool strong_ = false;
-  bool by_dot_ = false;
   bool ignores_values_ = false;
   bool refused_ = false;
   std::optional<std::string> refused_element_;

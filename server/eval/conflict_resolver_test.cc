@@ -63,23 +63,13 @@ std::vector<std::string> draw_command(Random& random, const std::vector<std::str
   return words;
 }
 
-bool uses_only_released_forms(const Record& record) {
-  const auto is_released = [](const ElementEffect& effect) {
-    return effect.origin == Origin::kUnmarked && effect.action <= ElementEffect::Action::kSplice &&
-           effect.binds.empty() && (!effect.has_over || effect.action == ElementEffect::Action::kPut);
-  };
-  return std::all_of(record.keys.begin(), record.keys.end(), [&](const KeyEffect& key) {
-    return std::all_of(key.elements.begin(), key.elements.end(), is_released);
-  });
-}
-
 class History {
  public:
   explicit History(uint64_t seed) : random_(seed) {
     constexpr std::array kPolicies{Policy::kLww,   Policy::kMax,    Policy::kMin,
                                    Policy::kUnion, Policy::kConcat, Policy::kManual};
     rules_.push_back({"*", kPolicies[random_.below(kPolicies.size())]});
-    for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_, version_);
+    for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_);
   }
 
   void run() {
@@ -118,7 +108,6 @@ class History {
     const Record& record = replica.begin(stamp);
     const std::string replies = replica.run(script);
     BOOST_REQUIRE(script.size() > 1 || !replies.starts_with("-CONFLICT") || !record.has_effect());
-    BOOST_REQUIRE(version_ > kOldestProtocol || uses_only_released_forms(record));
     if (record.has_effect()) {
       Encoder out(encoded_.emplace_back());
       encode_record(record, out);
@@ -132,10 +121,9 @@ class History {
   }
 
   Random random_;
-  const ProtocolVersion version_ = random_.chance(0.15) ? kOldestProtocol : kNewestProtocol;
   ResolveRules rules_;
   std::deque<TestReplica> replicas_;
-  TestReplica single_{kRaftLog, nullptr, kNewestProtocol};
+  TestReplica single_{kRaftLog, nullptr};
   std::deque<std::string> encoded_;
   std::deque<Record> records_;
 };
@@ -143,8 +131,8 @@ class History {
 // Three replicas. The records of one step travel together.
 class SteppedCluster {
  public:
-  explicit SteppedCluster(ProtocolVersion version) {
-    for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_, version);
+  SteppedCluster() {
+    for (const LogId log : {kRaftLog, LogId{2}, LogId{3}}) replicas_.emplace_back(log, &rules_);
   }
 
   // Runs each script as one record, and returns the replies.
@@ -184,9 +172,9 @@ class SteppedCluster {
 };
 
 // Runs the same history with transactions and with single commands. Returns the first difference, if there is one.
-std::string compare_with_single_commands(uint64_t seed, ProtocolVersion version) {
+std::string compare_with_single_commands(uint64_t seed) {
   Random random(seed);
-  SteppedCluster transactions(version), commands(version);
+  SteppedCluster transactions, commands;
   const auto& family = kMergingFamilies[random.below(kMergingFamilies.size())];
   // A writer's put and its amendments become one plain version. Log R then splices and rounds that version, where it
   // would replace an amended one or round its parts. Both are correct, so beside these the writers run single commands.
@@ -215,17 +203,10 @@ std::string compare_with_single_commands(uint64_t seed, ProtocolVersion version)
 
 BOOST_AUTO_TEST_CASE(transactions_merge_like_their_commands) {
   const auto run = [](uint64_t seed) {
-    BOOST_TEST_CONTEXT("seed " << seed) BOOST_TEST(compare_with_single_commands(seed, kNewestProtocol) == "");
+    BOOST_TEST_CONTEXT("seed " << seed) BOOST_TEST(compare_with_single_commands(seed) == "");
   };
   for (uint64_t seed = 1; seed <= test_size({.sanitized = 100, .usual = 1000}); ++seed) run(seed);
   with_new_seeds(200, run);
-}
-
-BOOST_AUTO_TEST_CASE(without_assignments_a_transaction_drops_concurrent_increments) {
-  int differences = 0;
-  for (uint64_t seed = 1; seed <= 300 && differences == 0; ++seed)
-    differences += compare_with_single_commands(seed, first_version(Capability::kQuorums)).empty() ? 0 : 1;
-  BOOST_TEST(differences > 0);
 }
 
 BOOST_AUTO_TEST_CASE(commands_act_on_resolved_values) {

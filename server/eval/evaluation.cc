@@ -5,11 +5,6 @@
 
 namespace capstan {
 
-void Evaluation::set_protocol_version(ProtocolVersion version) {
-  state_.writer.set_protocol_version(version);
-  effects().allow_splice_lists(supports(version, Capability::kSpliceLists));
-}
-
 void Evaluation::drop_caches() {
   state_.changes.reset();
   state_.view.invalidate();
@@ -18,7 +13,7 @@ void Evaluation::drop_caches() {
 inline void Evaluation::start() {
   state_.changes.drop_copies();
   state_.view.invalidate();
-  state_.conflicts.begin_record(state_.writes.strong, supports(protocol_version(), Capability::kSiblingResolution));
+  state_.conflicts.begin_record(state_.writes.strong);
   state_.dependencies.begin();
   state_.rows.missing().clear();
   lookups().take_use();
@@ -58,7 +53,6 @@ void Evaluation::start_again() {
 
 void Evaluation::free_buffers() {
   state_.writes = WriteSet();
-  set_protocol_version(protocol_version());  // for the new Effects
   state_.changes.restore({});
   start();
   strings_.free_buffers();
@@ -80,7 +74,6 @@ void Evaluation::abandon_command(lmdb_store::ColdData cold) {
 WriteSet Evaluation::suspend() {
   WriteSet writes = std::exchange(state_.writes, WriteSet());
   writes.memory.suspend();
-  set_protocol_version(protocol_version());  // for the new Effects
   start();
   return writes;
 }
@@ -95,7 +88,6 @@ void Evaluation::resume(WriteSet writes, Dot dot, const Clock& context) {
   const bool covers_all_keys = std::exchange(writes.saw_unsettled, false) || !record.clears.empty();
   const bool has_many_keys = record.keys.size() > kCheckedKeys;
   state_.writes = std::move(writes);
-  set_protocol_version(protocol_version());  // it may have changed meanwhile
   start();
   if (covers_all_keys || (has_many_keys && !state_.dependencies.has_backlog()))
     return state_.dependencies.add_all_keys();

@@ -15,6 +15,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/protocol_version.h"
 #include "server/eval/collection_operations.h"
 #include "server/eval/consumer_polls.h"
 #include "server/eval/database_operations.h"
@@ -45,7 +46,7 @@ class BranchServices {
 
 class Evaluation {
  public:
-  explicit Evaluation(lmdb_store::Keyspace& keyspace) : state_(keyspace) { set_protocol_version(kNewestProtocol); }
+  explicit Evaluation(lmdb_store::Keyspace& keyspace) : state_(keyspace) {}
 
   // --- for commands
   KeyOperations& keys() { return keys_; }
@@ -75,8 +76,8 @@ class Evaluation {
   LogId log() const { return state_.writes.dot().log; }
   // The record's timestamp, which is above those of the log's earlier records.
   Hlc timestamp() const { return state_.writes.effects.record().hlc; }
-  // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
-  ProtocolVersion protocol_version() const { return state_.writer.protocol_version(); }
+  // A command may write only the record kinds that this supports.
+  const ActiveProtocol& active_protocol() const { return *active_protocol_; }
   // Whether the command runs on a node that cannot see the stored data (docs/reference/consistency.md, "Blind writes").
   bool is_blind() const { return blind_; }
   // nullptr if the keyspace does not belong to a shard.
@@ -88,7 +89,7 @@ class Evaluation {
   RowReader& rows() { return state_.rows; }
   Dependencies& dependencies() { return state_.dependencies; }
   KeyView& view() { return state_.view; }
-  void set_protocol_version(ProtocolVersion version);
+  void set_active_protocol(const ActiveProtocol& of_node) { active_protocol_ = &of_node; }
   void set_blind() { blind_ = true; }
   void set_usage(KeyUsage& of_shard) { usage_ = &of_shard; }
 
@@ -164,6 +165,7 @@ class Evaluation {
   ConsumerPolls consumer_polls_;
   KeyUsage* usage_ = nullptr;
   BranchServices* branch_ = nullptr;
+  const ActiveProtocol* active_protocol_ = &kStandaloneProtocol;
   bool blind_ = false;
 };
 

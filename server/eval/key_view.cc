@@ -169,7 +169,7 @@ void KeyView::hide_if_expired(const KeyRef& key, bool expired) {
 
 void KeyView::hide_outlived(const KeyRef& key) {
   outlived_.clear();
-  if (key_.long_string == nullptr && conflicts_.removes_by_dot()) outlived_ = outlived_strings(*key_.state);
+  if (key_.long_string == nullptr) outlived_ = outlived_strings(*key_.state);
   if (outlived_.empty()) return;
   KeyState& live = key_.state == &key_.row_state ? key_.row_state : live_state_;
   live = without_strings(*key_.state, outlived_);

@@ -95,8 +95,8 @@ bool KeyWriter::prepare_amendment(const KeyRef& key, const ElementEffect& amendm
   Effects& effects = writes_.effects;
   if (effects.may_amend(key.database, key.name, amendment)) [[likely]]
     return true;
-  if (!dependencies_.replicated() || !supports(protocol_version_, Capability::kAssignments) ||
-      view_.load(key).long_string != nullptr || !effects.may_assign(key.database, key.name, amendment)) {
+  if (!dependencies_.replicated() || view_.load(key).long_string != nullptr ||
+      !effects.may_assign(key.database, key.name, amendment)) {
     return false;
   }
   for (const Version& version : view_.versions(key, amendment.kind, amendment.id)) {

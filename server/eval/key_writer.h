@@ -9,7 +9,6 @@
 #include <span>
 #include <string_view>
 
-#include "base/protocol_version.h"
 #include "server/eval/key_view.h"
 
 namespace capstan {
@@ -25,12 +24,7 @@ class KeyWriter {
         changes_(changes),
         view_(view) {}
 
-  // The protocol version that all nodes support. Records use no newer forms.
-  ProtocolVersion protocol_version() const { return protocol_version_; }
-  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
-  bool marks_origins() const {
-    return dependencies_.replicated() && supports(protocol_version_, Capability::kSiblingResolution);
-  }
+  bool marks_origins() const { return dependencies_.replicated(); }
   Origin origin(Origin wanted) const { return marks_origins() ? wanted : Origin::kUnmarked; }
 
   // --- before a put
@@ -77,7 +71,6 @@ class KeyWriter {
   Notifier& notifier_;
   ChangedKeys& changes_;
   KeyView& view_;
-  ProtocolVersion protocol_version_ = kNewestProtocol;
 };
 
 }  // namespace capstan

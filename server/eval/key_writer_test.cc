@@ -37,16 +37,13 @@ BOOST_AUTO_TEST_CASE(a_weak_write_removes_the_expired_key_that_it_recreates) {
   BOOST_TEST(weak.events() == "expired key, new key");
 }
 
-BOOST_AUTO_TEST_CASE(origins_need_replicas_that_understand_them) {
+BOOST_AUTO_TEST_CASE(only_replicas_mark_origins) {
   const auto origin_of_set = [this] {
     begin();
     evaluation().strings().set(kKey, "value");
     return record().keys[0].elements[0].origin;
   };
   BOOST_TEST((origin_of_set() == Origin::kSet));
-  evaluation().set_protocol_version(kOldestProtocol);
-  BOOST_TEST((origin_of_set() == Origin::kUnmarked));
-  evaluation().set_protocol_version(kNewestProtocol);
   evaluation().dependencies().attach(nullptr, nullptr);
   BOOST_TEST((origin_of_set() == Origin::kUnmarked));
 }

@@ -64,7 +64,7 @@ uint64_t PendingKey::digest(uint64_t key_hash, int64_t now_ms) const {
 }
 
 void PendingKey::load(const TableRow* row, Database database, std::string_view key) {
-  if (lmdb_store::StoredString::can_open(keyspace_->chunks(), row)) {
+  if (lmdb_store::StoredString::can_open(row)) {
     string_ = std::make_unique<ChangedString>(*keyspace_, *row);
   } else {
     keyspace_->reader().state_of(database, key, state_);

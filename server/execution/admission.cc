@@ -32,10 +32,6 @@ bool uses_quorums(const BasicConsistency& consistency) {
   return consistency.level == Level::kEventual || consistency.write.is_set() || consistency.read.is_set();
 }
 
-bool has_quorums(Shard& shard) {
-  return shard.quorums() != nullptr && supports(shard.protocol_version(), Capability::kQuorums);
-}
-
 // An assignment reads no quorum, so it would act on a state without the writes that were acknowledged in this replica's
 // place.
 bool awaits_resumption(const BasicConsistency& consistency, Shard& shard) {
@@ -82,14 +78,6 @@ consensus::Index last_strong_entry_for(const Task& task, StrongLag& lag) {
   consensus::Index entry = 0;
   for (const uint64_t hash : keys.hashes) entry = std::max(entry, lag.last_entry_for(hash));
   return entry;
-}
-
-// Protocol version 1 has no quorum messages. Its release accepted a W or R up to a majority at STRONG.
-bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards) {
-  const auto is_met = [&](const Quorum& quorum) {
-    return !quorum.per_data_centre() && quorum.needed(shards.replicas()) <= shards.commit_quorum();
-  };
-  return consistency.level == Level::kStrong && is_met(consistency.write) && is_met(consistency.read);
 }
 
 // R, AFTER, MAXAGE, SESSION and WATCH all need a replica's state.
@@ -159,7 +147,7 @@ bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency
   if (wall_clock_is_unchecked) return false;
   if (consistency.level == Level::kLocal && sessions_.expects_commit(shard, client)) return false;
   if (awaits_resumption(consistency, shard)) return false;
-  if (uses_quorums(consistency) && !has_quorums(shard)) return false;
+  if (uses_quorums(consistency) && shard.quorums() == nullptr) return false;
   if (consistency.write.is_set() && !takes_write_at_once(consistency, shard)) return false;
   return sessions_.may_run_here(shard, client, consistency, spec.flags);
 }
@@ -178,12 +166,7 @@ Admission::Verdict Admission::check(Task& task) {
       return refused("CLUSTERDOWN bootstrap incomplete: all nodes of a new cluster must connect once");
     }
   }
-  if (uses_quorums(task.consistency) && !has_quorums(shard)) {
-    if (task.remote || shard.quorums() == nullptr) return wait_or_forward(task);
-    if (!is_met_by_raft(task.consistency, shards_))
-      return refused("ERR EVENTUAL, W and R are not available until all nodes are upgraded to protocol version 2");
-    task.consistency.write = task.consistency.read = {};
-  }
+  if (uses_quorums(task.consistency) && shard.quorums() == nullptr) return wait_or_forward(task);
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
   if (const std::optional<std::string> error = refusal_for_write_quorum(task, shard)) return refused(*error);
   begin_read(task);
@@ -288,7 +271,7 @@ void Admission::begin_read(Task& task) {
   const bool is_new_write = is_weak_quorum_write(task.consistency) && task.freshness.before_write.patience_ends_ms == 0;
   if (!is_new_write && !task.consistency.read.is_set()) return;
   Shard& shard = shards_[task.shard];
-  if (!has_quorums(shard) || !shard.serves(task.level())) return;
+  if (shard.quorums() == nullptr || !shard.serves(task.level())) return;
   if (is_new_write) prepare_write(task, shard);
   if (!task.consistency.read.is_set() || task.freshness.before_write.skips_read) return;
   const DatabaseMap map = shard.database_map(task.level());

@@ -340,8 +340,8 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   return std::nullopt;
 }
 
-// The client's node has checked the size too, unless it is of release 0.7 or has not heard this node's limit yet. The
-// receipt of a lost call has been looked for by now, and a transaction's branch is never refused.
+// The client's node has checked the size too, unless it has not heard this node's limit yet. The receipt of a lost call
+// has been looked for by now, and a transaction's branch is never refused.
 bool Executor::fits_in_memory(const Task& task) {
   const RequestLimit& limit = host_.turn.settings().request_limit;
   const uint64_t cost = task.state ? 0 : limit.cost(request_size(task));
@@ -403,8 +403,7 @@ bool Executor::lacks_earlier_writes(const Task& task) const {
   // A flush must also remove what the node's other connections have written.
   const bool is_flush = task.spans && !task.remote && task.as<OwnedArguments>() && task.spec->is(kSpansKeyspace);
   return (task.wrote_weakly || task.consistency.session || is_flush) && !task.spanning->earlier_writes &&
-         task.level() == Level::kStrong && host_.turn.settings().cluster &&
-         host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
+         task.level() == Level::kStrong && host_.turn.settings().cluster && !task.confined &&
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
 }
 
@@ -457,13 +456,13 @@ void Executor::pause_client(uint64_t client) {
     const std::optional<unsigned> node = sessions_.called_node({client, shard->id()});
     if (!node) continue;
     paused.add_receiver(client, {*node, shard->id()});
-    replies_.send_turns_message(*node, shard->id(), "pause", client, Capability::kFairParts);
+    replies_.send_turns_message(*node, shard->id(), "pause", client);
   }
 }
 
 void Executor::resume_client(uint64_t client) {
   for (const auto& [node, shard] : reply_turns().paused().resume(client))
-    replies_.send_turns_message(node, shard, "resume", client, Capability::kFairParts);
+    replies_.send_turns_message(node, shard, "resume", client);
 }
 
 void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {

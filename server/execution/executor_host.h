@@ -9,6 +9,7 @@
 #include <string_view>
 
 #include "base/clock.h"
+#include "base/protocol_version.h"
 #include "cluster/map/nodes.h"
 #include "server/config/settings.h"
 #include "server/eval/event.h"
@@ -45,14 +46,8 @@ class TurnContext {
   uint64_t paused_request_bytes() const { return memory_rules_.held_bytes->load(std::memory_order_relaxed); }
   const Router& router() const { return router_; }
   void set_slot_table(SlotTable table) { router_ = Router(std::move(table)); }
-  // The protocol version that all nodes support.
-  ProtocolVersion protocol_version() const { return protocol_version_; }
-  void set_protocol_version(ProtocolVersion version) { protocol_version_ = version; }
-  // How a request at that level is routed.
-  Router::Reach reach(Level level, bool confined) const {
-    if (confined || !supports(protocol_version_, Capability::kTransactions)) return Router::Reach::kOneShard;
-    return level == Level::kStrong ? Router::Reach::kStrong : Router::Reach::kWeak;
-  }
+  const ActiveProtocol& active_protocol() const { return *active_protocol_; }
+  void set_active_protocol(const ActiveProtocol& of_node) { active_protocol_ = &of_node; }
   // The worker's own figures. Each shard has further ones.
   Figures& figures() { return figures_; }
   ScriptEngine& scripts() const { return *scripts_; }
@@ -126,7 +121,7 @@ class TurnContext {
   const Settings* settings_ = nullptr;
   MemoryRules memory_rules_;
   Router router_;
-  ProtocolVersion protocol_version_ = kNewestProtocol;
+  const ActiveProtocol* active_protocol_ = &kStandaloneProtocol;
   ScriptEngine* scripts_ = nullptr;
   bool begun_ = false;
   int64_t now_ms_ = 0;

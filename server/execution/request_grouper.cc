@@ -1,5 +1,6 @@
 #include "server/execution/request_grouper.h"
 
+#include "base/mutant.h"
 #include "server/execution/forwarding/call_batches.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/shard.h"
@@ -28,7 +29,7 @@ void RequestGrouper::take_request(Shard& shard, uint64_t client, bool is_groupab
   is_forwarded_ = false;
   if (is_groupable && shard_ == &shard && client_ == client) return;
   end();
-  if (!is_groupable || !supports(shard.protocol_version(), Capability::kGroups)) return;
+  if (!is_groupable || is_mutant(GrouperMutant::kFormsNoGroups)) return;
   shard_ = &shard;
   client_ = client;
   shard.records().begin_group();

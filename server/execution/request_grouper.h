@@ -14,6 +14,8 @@ namespace capstan {
 
 class Shard;
 
+enum class GrouperMutant : uint8_t { kNone, kFormsNoGroups };
+
 // Whether a request with these arguments and options may be part of a group.
 bool is_groupable(const CommandSpec& spec, std::span<const std::string_view> words,
                   const BasicConsistency& consistency);

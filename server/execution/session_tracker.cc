@@ -87,9 +87,8 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
   if (!is_ordered(task.level(), writes)) return true;
   const ClientShard key(task);
   const Client& client = find(key);
-  const bool is_chained = !is_strong && client.weak_writes > 0 && !task.forwarded && client.chain != 0 &&
-                          client.chain_node == node &&
-                          supports(shards_[task.shard].protocol_version(), Capability::kCallChains);
+  const bool is_chained =
+      !is_strong && client.weak_writes > 0 && !task.forwarded && client.chain != 0 && client.chain_node == node;
   const RequestPath path = is_chained ? RequestPath::kChained : RequestPath::kForwarded;
   if (has_unanswered(key, must_follow(path, task.consistency, writes))) return false;
   if (is_strong) {

@@ -231,9 +231,6 @@ bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
 // learn here that a leader is stepping down, and so will still answer their calls (Forwarder).
 void ShardSet::announce(ShardId id, unsigned node) {
   if (placement_of(id) == nullptr || !host_.peers.connected(node)) return;
-  const cluster::ShardPlacement& placed = placement_->shards.at(id);
-  const bool stays = placed.phase == cluster::MovePhase::kNone && placed.find(host_.nodes().all[node].name) != nullptr;
-  if (stays && !supports(by_id_[id].shard->protocol_version(), Capability::kStepDownNotices)) return;
   send_fields(&host_.peers.to_peer(node), kLeadsMessage, "1", id, by_id_[id].group.serves ? by_id_[id].group.term : 0);
 }
 
@@ -385,8 +382,7 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
     const consensus::Time silence = group.election_timeout_min() / 2;
     listener.new_leader(shard.id(), now - silence > before.heard_at);
   }
-  if (view.serves ? new_term || !before.serves
-                  : before.serves && supports(shard.protocol_version(), Capability::kStepDownNotices)) {
+  if (view.serves ? new_term || !before.serves : before.serves) {
     for (unsigned node = 0; node < host_.nodes().all.size(); ++node) announce(shard.id(), node);
   }
   return view != before;

@@ -25,6 +25,7 @@
 #include "server/table/level.h"
 #include "server/table/once.h"
 #include "server/table/owned_arguments.h"
+#include "server/table/router.h"
 
 namespace capstan {
 
@@ -333,6 +334,8 @@ inline Run::Ending failed_run_ending(const Task& run, const ErrorClass& error) {
   return !run.writes() || error.effect == ErrorClass::Effect::kNone ? Run::Ending::kReturned : Run::Ending::kUncertain;
 }
 
+// How a request at that level is routed.
+Router::Reach reach_of(Level level, bool confined);
 // A request with an ID may span shards even on the redirect port. A split may separate its keys before a repetition.
 bool may_span_with_id(const CommandSpec& spec);
 inline bool lifts_confinement(const Consistency& consistency, const CommandSpec& spec) {

@@ -230,7 +230,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
   const DatabaseMap map = *shard.quorums()->notice().databases();
   const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
     Result<> outcome;
-    evaluation.set_protocol_version(shard.protocol_version());
+    evaluation.set_active_protocol(host_.turn.active_protocol());
     evaluation.notifier().set_classes(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
       Call call = host_.turn.make_call(spec, words, database, writer, nullptr);

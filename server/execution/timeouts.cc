@@ -215,7 +215,7 @@ void Timeouts::postpone(Task& task, int64_t more_ms) {
   const auto move = [this](Task& each, int64_t by_ms) {
     if (each.remote && by_ms > 0) {
       // The caller of a task that has blocked may have no deadline that it could move.
-      if (each.has_blocked() || !supports(host_.turn.protocol_version(), Capability::kTransactions)) return;
+      if (each.has_blocked()) return;
       encode_running(each, by_ms, host_.peers.to_peer(each.remote->node));
     }
     each.deadline.since_ms = current_deadline(timed(each)).since_ms + by_ms;

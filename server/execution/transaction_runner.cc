@@ -168,10 +168,7 @@ void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> ev
     return;
   }
   evaluate();
-  // Earlier releases cannot read a remembered refusal.
-  if (request.id == nullptr ||
-      (transaction_.refused && !supports(shard_.protocol_version(), Capability::kRememberedRefusals)))
-    return;
+  if (request.id == nullptr) return;
   shard_transaction_.remember(
       request,
       {.aborted = transaction_.aborted, .reply_ends = transaction_.reply_ends, .reply = std::string(out_.view())});
@@ -179,8 +176,7 @@ void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> ev
 
 // A weak transaction must not depend on a majority.
 bool TransactionRunner::may_restart_with_locks() {
-  return shard_transaction_.evaluation().log().agreed() && task_.spanning->conversions == 0 &&
-         supports(shard_.protocol_version(), Capability::kLargeTransactions);
+  return shard_transaction_.evaluation().log().agreed() && task_.spanning->conversions == 0;
 }
 
 // The command's reply is the end of `out_`.

@@ -21,8 +21,6 @@ template <Outcome (*Handler)(Call&, FeedControl&)>
 Outcome with_control(Call& call) {
   Evaluation& eval = call.eval();
   if (call.feed == nullptr || !eval.log().agreed()) return reply_error(call, kNeedsStrongError);
-  if (!supports(eval.protocol_version(), Capability::kChangeFeed))
-    return reply_error(call, "TRYAGAIN backups are unavailable until all nodes are upgraded to protocol version 2");
   if (const std::string_view error = address_error(call); !error.empty()) return reply_error(call, error);
   // The reply waits until the applied weak writes have settled, so no reader has a write that a failover can lose.
   eval.dependencies().add_all_keys();

@@ -12,7 +12,6 @@
 #include "server/eval/transaction_rows.h"
 #include "server/feed/change_feed.h"
 #include "server/feed/feed_call.h"
-#include "server/feed/released_link.h"
 #include "server/feed/standby_steps.h"
 #include "server/feed/standby_store.h"
 #include "server/feed/target_commands.h"
@@ -79,6 +78,14 @@ Outcome feed_status(Call& call, FeedControl& control) {
   return Outcome::kDone;
 }
 
+// Releases up to 0.8 stored this key beside a subscriber with kReleasedLinkPrefix. Any key in kFeedDatabase makes every
+// command look for import marks.
+void remove_released_link_marker(Evaluation& evaluation) {
+  const KeyRef marker(kFeedDatabase, "released-link");
+  evaluation.keyspace().rows().find(marker.database, marker.name, marker.hash, true);  // makes the row resident
+  evaluation.keys().remove(marker);
+}
+
 Outcome feed_subscribe(Call& call, FeedControl& control) {
   if (call.args.size() == 6 && same_word(call.args[4], "note")) return feed_note(call);
   const std::string_view name = call.args[3];
@@ -90,17 +97,15 @@ Outcome feed_subscribe(Call& call, FeedControl& control) {
     // INFO reports the archive's lag until it is stopped.
     return other.name == name || (other.expires_ms <= call.now_ms && other.name != kArchiveSubscriber);
   });
-  if (lease_ms == 0) {
-    admit_subscriber(call.eval(), control, name);
-    return store_control(call, control);
+  if (lease_ms != 0) {
+    // The standby of such a link would silently miss SWAPDB and large writes to streams.
+    if (name.starts_with(kReleasedLinkPrefix))
+      return reply_error(call, "ERR this standby link is too old: use the capstan-admin of this release");
+    if (control.subscribers.size() >= kMaxSubscribers) return reply_error(call, "ERR too many change feed subscribers");
+    control.subscribers.push_back({std::string(name), call.now_ms + std::min(lease_ms, INT64_MAX - call.now_ms),
+                                   static_cast<uint64_t>(buffer_bytes), acknowledged_ms});
   }
-  if (name.starts_with(kReleasedLinkPrefix) && !call.eval().numbers().current().is_identity())
-    return reply_error(call, "ERR databases have been swapped: use the capstan-admin of this release");
-  if (control.subscribers.size() >= kMaxSubscribers) return reply_error(call, "ERR too many change feed subscribers");
-  control.subscribers.push_back({std::string(name), call.now_ms + std::min(lease_ms, INT64_MAX - call.now_ms),
-                                 static_cast<uint64_t>(buffer_bytes), acknowledged_ms});
-  if (!admit_subscriber(call.eval(), control, name))
-    return reply_error(call, "TRYAGAIN a large write to a stream is still being applied");
+  remove_released_link_marker(call.eval());
   return store_control(call, control);
 }
 
@@ -133,11 +138,8 @@ Outcome feed_help(Call& call) {
                      "    Internal to capstan-admin; see docs/reference/backup.md."});
 }
 
-constexpr CommandDefaults kDefaults = {.keys = {2, 2, 1},
-                                       .scope = Scope::kShard,
-                                       .group = "server",
-                                       .complexity = "O(N) for N bytes of changes",
-                                       .protocol = first_version(Capability::kQuorums)};
+constexpr CommandDefaults kDefaults = {
+    .keys = {2, 2, 1}, .scope = Scope::kShard, .group = "server", .complexity = "O(N) for N bytes of changes"};
 
 constexpr CommandSpec kSubcommands[] = {
     {.name = "apply",

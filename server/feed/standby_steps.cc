@@ -174,8 +174,6 @@ constexpr NamedStep kSteps[] = {
 
 Outcome feed_standby(Call& call, FeedControl& control) {
   Evaluation& evaluation = call.eval();
-  if (!supports(evaluation.protocol_version(), Capability::kStandbyControl))
-    return reply_error(call, kOldProtocolError);
   const auto named = [&](const NamedStep& step) { return step.name == call.args[3]; };
   const NamedStep* const step = std::find_if(std::begin(kSteps), std::end(kSteps), named);
   const bool promotes = call.args[3] == "promote";
@@ -195,20 +193,6 @@ Outcome feed_standby(Call& call, FeedControl& control) {
   status.has_held_ttls = step->name == "inspect" && standby_has_held_ttls(evaluation, control.target);
   call.reply().bulk(to_bytes(status));
   return Outcome::kDone;
-}
-
-Outcome promote_shard(Call& call, FeedControl& control) {
-  const bool force = call.args.size() == 3 && lower(call.args[2]) == "force";
-  if (call.args.size() > 2 && !force) return reply_syntax_error(call);
-  StandbyStore store(call.eval());
-  if (!store.load()) return Outcome::kFetch;
-  if (store.state().copy.phase != StagedCopy::Phase::kNone) return reply_error(call, kInstallingError);
-  if (control.target.loading && !force) return reply_error(call, kIncompleteError);
-  StandbySteps steps(call.eval(), control.target, store, {});
-  steps.fence();
-  steps.make_writable();
-  store.save();
-  return store_control(call, control);
 }
 
 }  // namespace capstan::backup

@@ -29,7 +29,5 @@ inline constexpr std::string_view kHeldTtlsFlag = "held-ttls";    // leave that 
 inline constexpr std::string_view kOverLimitFlag = "over-limit";  // leave an import mark that suspends eviction
 
 Outcome feed_standby(Call& call, FeedControl& control);
-// CAPSTAN PROMOTE [FORCE] on one shard, as it is forwarded before protocol version 3.
-Outcome promote_shard(Call& call, FeedControl& control);
 
 }  // namespace capstan::backup

@@ -5,7 +5,6 @@
 #include "server/feed/change_import.h"
 #include "server/feed/feed_call.h"
 #include "server/feed/standby_store.h"
-#include "server/table/new_data.h"
 
 namespace capstan::backup {
 namespace {
@@ -29,20 +28,6 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
   if (call.eval().locks().any_held() && call.eval().locks().delays_write(LockTarget::everything()))
     return Outcome::kAgain;
   return std::nullopt;
-}
-
-// Replies the reason if not.
-bool can_store(Call& call, std::string_view changes) {
-  for (const auto& [capability, needs_it] : {std::pair(Capability::kJsonCompaction, &has_compacted_json),
-                                             std::pair(Capability::kJsonEdits, &has_json_edits)}) {
-    if (supports(call.eval().protocol_version(), capability) || !needs_it(changes)) continue;
-    reply_error(call, "ERR these JSON documents cannot be stored until all nodes are upgraded to protocol version " +
-                          std::to_string(first_version(capability)));
-    return false;
-  }
-  const bool is_upgraded = supports(call.eval().protocol_version(), Capability::kNewCommands);
-  return is_upgraded || !has_new_data(changes) ||
-         require_new_data_support(call, "JSON documents, Bloom filters and TTLs of hash fields");
 }
 
 // Returns nullopt unless the pieces are valid changes of the addressed shard.
@@ -122,7 +107,6 @@ Outcome feed_apply(Call& call, FeedControl& control) {
   if (next->serial == control.target.serial) return store_control(call, control);
   const std::optional<std::string> changes = join_changes(call, call.args.subspan(4));
   if (next->role != control.target.role || !changes) return reply_error(call, kMalformedArgument);
-  if (!can_store(call, *changes)) return Outcome::kDone;
   if (must_fetch_first(call, [&] { return plan_import(*changes, call.eval().keyspace()); })) return Outcome::kFetch;
   store.discard();  // a staged copy applies only to the data that it was made for
   store.save();
@@ -154,8 +138,6 @@ Outcome feed_erase(Call& call, FeedControl& control) {
 }
 
 Outcome feed_stage(Call& call, FeedControl& control) {
-  if (!supports(call.eval().protocol_version(), Capability::kStandbyControl))
-    return reply_error(call, kOldProtocolError);
   const auto next = from_bytes<TargetState>(call.args[3]);
   const auto batch = from_bytes<StagedBatch>(call.args[4]);
   if (!next || !batch) return reply_error(call, kMalformedArgument);
@@ -166,7 +148,6 @@ Outcome feed_stage(Call& call, FeedControl& control) {
   const bool misplaced = batch->phase == StagedCopy::Phase::kDecided && addressed_shard(call) != 0;
   const std::optional<std::string> changes = join_changes(call, pieces);
   if (next->role != control.target.role || misplaced || !changes) return reply_error(call, kMalformedArgument);
-  if (!can_store(call, *changes)) return Outcome::kDone;
   StagedCopy& copy = store.state().copy;
   if (copy.id != batch->copy) store.discard();
   store.stage(batch->erasure);

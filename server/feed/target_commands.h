@@ -7,8 +7,6 @@
 namespace capstan::backup {
 
 inline constexpr std::string_view kInstallingError = "TRYAGAIN the standby is installing a new copy";
-inline constexpr std::string_view kOldProtocolError =
-    "ERR this needs protocol version 3: finish the upgrade of all nodes first";
 
 Outcome feed_attach(Call& call, FeedControl& control);
 Outcome feed_apply(Call& call, FeedControl& control);

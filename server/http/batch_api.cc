@@ -1,7 +1,6 @@
 #include "server/http/batch_api.h"
 
 #include <algorithm>
-#include <numeric>
 
 #include "base/text.h"
 #include "cluster/map/replica_placement.h"
@@ -17,8 +16,7 @@ constexpr size_t kMaxOperations = 1000;
 
 struct BatchPlan {
   std::vector<KeyOperation> operations;
-  std::vector<std::vector<size_t>> transactions;  // indexes of operations
-  std::map<std::string, size_t> read_backs;       // by key: the index of the reply
+  std::map<std::string, size_t> read_backs;  // by key: the index of the reply
 };
 
 KeyOperation::Type operation_type(std::string_view name) {
@@ -42,7 +40,7 @@ KeyOperation parse_operation(Json object, size_t index) {
   }
 }
 
-// Checked ahead, because a refusal would leave other shards' parts applied, or the operations outside a transaction.
+// Checked ahead, because a refusal would leave the operations outside a transaction.
 void require_permission(Session& session, const Words& command) {
   const std::vector<std::string_view> words(command.begin(), command.end());
   const std::string error = session.host.access().refusal(session, command_by_full_name(lower(words[0])), words);
@@ -88,28 +86,22 @@ void correct_version(const BatchPlan& plan, const KeyOperation& operation, const
 }
 
 Response batch_response(BatchPlan& plan, Json& replies) {
-  Json results(plan.operations.size(), Json());
+  Json results = Json::array();
   ApiResult whole;
-  std::optional<Json> applied;  // null once the shards' outcomes differ
-  size_t end = 0;
-  for (const std::vector<size_t>& indexes : plan.transactions) {
-    end += indexes.size() + 2;  // with MULTI and EXEC
-    Json& transaction = replies.at(end - 1);
+  if (!plan.operations.empty()) {
+    Json& transaction = replies.at(plan.operations.size() + 1);  // behind MULTI and the operations
     const bool failed = is_error(transaction);
-    const Json shard_applied = failed ? api_error(transaction).body.at("applied") : Json(true);
-    applied.emplace(!applied || *applied == shard_applied ? shard_applied : Json());
-    if (failed && whole.status == 200) whole = api_error(transaction);
-    for (size_t i = 0; i < indexes.size(); ++i) {
-      KeyOperation& operation = plan.operations[indexes[i]];
+    if (failed) whole = api_error(transaction);
+    if (failed && whole.body.at("applied").is_null()) whole.status = 504;
+    for (size_t i = 0; i < plan.operations.size(); ++i) {
+      KeyOperation& operation = plan.operations[i];
       if (!failed) correct_version(plan, operation, replies, transaction.at(i));
       ApiResult result = operation.take_result(failed ? transaction : transaction.at(i));
       result.body["status"] = result.status;
-      results[indexes[i]] = std::move(result.body);
+      results.push_back(std::move(result.body));
     }
   }
-  if (whole.status != 200) whole.body["applied"] = *applied;
-  if (whole.status != 200 && applied->is_null()) whole.status = 504;
-  whole.body["atomic"] = plan.transactions.size() <= 1;
+  whole.body["atomic"] = true;
   whole.body["results"] = std::move(results);
   return std::move(whole).response();
 }
@@ -126,23 +118,18 @@ Exchange post_batch(ApiCall& call) {
   Words keys;
   for (size_t i = 0; i < list.size(); ++i)
     keys.push_back(plan.operations.emplace_back(parse_operation(std::move(list[i]), i)).key);
-  ClientHost& host = call.session.host;
-  for (auto& [shard, indexes] : host.router().group_by_shard(keys)) plan.transactions.push_back(std::move(indexes));
-  const bool spans = plan.transactions.size() > 1 &&
-                     host.turn().reach(Level::kStrong, call.session.is_confined()) != Router::Reach::kOneShard;
-  if (spans) {
-    plan.transactions.assign(1, std::vector<size_t>(keys.size()));
-    std::iota(plan.transactions[0].begin(), plan.transactions[0].end(), size_t{0});
-  }
   require_commands(call.session, plan);
   const auto is_get = [](const KeyOperation& each) { return each.type == KeyOperation::Type::kGet; };
   const Words level = take_level(call, keys, std::ranges::any_of(plan.operations, is_get));
   Exchange exchange;
-  for (const std::vector<size_t>& indexes : plan.transactions) {
+  if (!plan.operations.empty()) {
     exchange.add({"MULTI"}, level);
-    for (const size_t index : indexes) exchange.add(plan.operations[index].command());
+    for (const KeyOperation& operation : plan.operations) exchange.add(operation.command());
     exchange.add({"EXEC"});
   }
+  const Router& router = call.session.host.router();
+  const bool spans = std::ranges::any_of(
+      keys, [&](const std::string& key) { return router.shard_of(key) != router.shard_of(keys[0]); });
   if (spans) add_read_backs(plan, call.session, level, exchange);
   exchange.respond = [done = std::move(plan)](Json& replies) mutable { return batch_response(done, replies); };
   return exchange;

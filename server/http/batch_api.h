@@ -1,4 +1,4 @@
-// POST /batch: the operations run as one transaction, or during a rolling upgrade as one for each shard.
+// POST /batch: the operations run as one transaction.
 #pragma once
 
 #include "server/http/routes.h"

@@ -8,7 +8,6 @@ namespace capstan::http {
 std::string_view usable_idempotency_key(const ApiCall& call) {
   const std::string_view key = call.request.header("idempotency-key");
   const bool is_usable = !key.empty() && !call.request.only_reads() &&
-                         supports(call.session.host.turn().protocol_version(), Capability::kTokens) &&
                          find_command("consistency") == &command_by_full_name("consistency");  // rename-command
   return is_usable ? key : std::string_view();
 }
@@ -19,8 +18,8 @@ Header idempotency_header(const Request& request, KeyCoverage coverage) {
   return {"Capstan-Idempotency", coverage == KeyCoverage::kPart ? "partial" : "ignored"};
 }
 
-// SCRIPT EXISTS only carries the digest. It has no effect, and leaders of 0.6 run it too. It needs no key, so all
-// shards remember the same command, which a split or merge requires.
+// SCRIPT EXISTS only carries the digest, and has no effect. It needs no key, so all shards remember the same command,
+// which a split or merge requires.
 std::unique_ptr<Task> claim_task(const ShardCalls& calls, const Session& session, const KeyClaim& claim,
                                  ShardId shard) {
   Consistency consistency{{.timeout_ms = claim.timeout_ms}};

@@ -11,7 +11,7 @@
 
 namespace capstan::http {
 
-// Returns the request's key. It is empty if there is none, or if the cluster takes no tokens.
+// Returns the request's key. It is empty if there is none, or if the request only reads or cannot use a token.
 std::string_view usable_idempotency_key(const ApiCall& call);
 // Returns the response header, which has no name if there is no key or it covers the whole request.
 Header idempotency_header(const Request& request, KeyCoverage coverage);

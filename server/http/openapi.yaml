@@ -86,7 +86,7 @@ paths:
                 type: object
                 required: [atomic, results]
                 properties:
-                  atomic: {type: boolean, description: False only for keys in several shards during a rolling upgrade.}
+                  atomic: {type: boolean, description: Always true.}
                   results: {type: array, items: {$ref: "#/components/schemas/OperationResult"}}
         default: {$ref: "#/components/responses/Error"}
 

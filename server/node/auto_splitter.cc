@@ -74,8 +74,7 @@ bool AutoSplitter::may_split(int64_t now_ms) const {
   if (peers == nullptr) return true;
   const MapAgent& agent = peers->membership().agent();
   const auto is_up = [&agent](const cluster::MapNode& member) { return agent.progress_of(member.name) != nullptr; };
-  return supports(peers->compatibility().version(), Capability::kSlotTransfers) &&
-         node_.worker(0).executor().shards().leads(0) && agent.map() && !agent.map()->has_work() &&
+  return node_.worker(0).executor().shards().leads(0) && agent.map() && !agent.map()->has_work() &&
          std::ranges::all_of(agent.map()->nodes, is_up);
 }
 

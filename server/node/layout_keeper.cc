@@ -101,9 +101,6 @@ const cluster::ShardLayout& LayoutKeeper::layout() const {
 
 void LayoutKeeper::change(const Edit& edit, int64_t timeout_ms, const Done& done) {
   if (Peers* const peers = node_.peers()) {
-    if (!supports(peers->compatibility().version(), Capability::kSlotTransfers))
-      return done(
-          Error{ErrorCode::kInvalid, "ERR this needs protocol version 3: finish the upgrade of all nodes first"});
     MapAgent& agent = peers->membership().agent();
     const auto edit_map = [this, edit, &agent](cluster::ClusterMap& map, const cluster::IsUp&) {
       cluster::ShardLayout next = map.layout;

@@ -43,9 +43,7 @@ void compact_next_shard(Worker& worker) {
 
 // By node number.
 std::vector<bool> load_receivers(Node& node) {
-  const bool is_understood =
-      node.peers() != nullptr && supports(node.peers()->compatibility().version(), Capability::kSlotTransfers);
-  return is_understood ? node.peer_states().connections() : std::vector<bool>();
+  return node.peers() != nullptr ? node.peer_states().connections() : std::vector<bool>();
 }
 
 }  // namespace

@@ -21,6 +21,7 @@
 #include "server/http/trace_exporter.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
+#include "server/node/membership/release_check.h"
 #include "server/node/membership/sole_founder.h"
 #include "server/node/user_store.h"
 #include "server/node/worker/shard_lifecycle.h"
@@ -113,6 +114,7 @@ Node::~Node() {
 Result<std::unique_ptr<Node>> Node::open(SettingsSnapshot settings, NodeEnvironment& environment) {
   Result<SettingsSnapshot> complete = complete_cluster_settings(std::move(settings));
   if (!complete) return complete.error();
+  if (const Result<> checked = check_peer_releases(**complete); !checked) return checked.error();
   std::unique_ptr<Node> node(new Node(std::move(*complete), environment));
   const Result<> started = node->start();
   if (!started) return started.error();
@@ -314,7 +316,7 @@ Result<> Node::listen_unix() {
   return {};
 }
 
-int Node::run() {
+Result<> Node::run() {
   std::signal(SIGPIPE, SIG_IGN);
   event* const terminate = evsignal_new(workers_[0]->base(), SIGTERM, &on_signal, this);
   event* const interrupt = evsignal_new(workers_[0]->base(), SIGINT, &on_signal, this);
@@ -330,7 +332,12 @@ int Node::run() {
   event_free(hangup);
   if (!settings_->unix_socket.empty()) unlink(settings_->unix_socket.c_str());
   log_info("bye");
-  return 0;
+  return outcome_;
+}
+
+void Node::exit_with(Error reason) {
+  outcome_ = std::move(reason);
+  shut_down(worker(0), true);
 }
 
 const SlotTable& Node::slot_table() const { return workers_[0]->slot_table(); }

@@ -43,8 +43,10 @@ class Node {
 
   // Before the workers run.
   void set_observer(NodeObserver& observer) { observer_ = &observer; }
-  // Serves until shutdown; the process's exit status. Called once, on the main thread, which becomes worker 0's.
-  int run();
+  // Serves until shutdown; fails after exit_with(). Called once, on the main thread, which becomes worker 0's.
+  Result<> run();
+  // On worker 0. Shuts the node down because it cannot work.
+  void exit_with(Error reason);
 
   unsigned workers() const { return static_cast<unsigned>(workers_.size()); }
   Worker& worker(unsigned index) { return *workers_[index]; }
@@ -66,6 +68,7 @@ class Node {
   int64_t uptime_ms() const { return monotonic_ms() - started_ms_; }
   const std::string& run_id() const { return run_id_; }  // 40 hex digits, new at each start
 
+  ActiveProtocol& active_protocol() { return active_protocol_; }
   SharedClientState& client_state() { return client_state_; }
   PeerStates& peer_states() { return peer_states_; }
   MemberDirectory& members() { return members_; }
@@ -127,6 +130,7 @@ class Node {
   std::vector<std::unique_ptr<http::Listener>> http_listeners_;  // by port, then by worker
   std::unique_ptr<lmdb_store::ReadPool> read_pool_;
   std::unique_ptr<lmdb_store::FlushThread> flush_thread_;
+  ActiveProtocol active_protocol_;
   SharedClientState client_state_;
   PeerStates peer_states_;
   MemberDirectory members_;
@@ -140,6 +144,7 @@ class Node {
   std::atomic<bool> rewriting_{false};
   std::atomic<uint64_t> rewrites_{0};
   std::atomic<int64_t> last_save_ms_{0};
+  Result<> outcome_;
   std::atomic<bool> shutting_down_{false};
   std::atomic<bool> flush_at_end_{true};
 };

@@ -3,6 +3,7 @@
 
 #include <memory>
 
+#include "base/protocol_version.h"
 #include "cluster/net/links.h"
 #include "server/shard/shard.h"
 

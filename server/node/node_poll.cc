@@ -7,14 +7,10 @@
 
 namespace capstan {
 
-bool NodePoll::can_ask(Worker& worker) const {
-  const Peers* const peers = worker.node().peers();
-  return peers != nullptr && supports(peers->compatibility().version(), capability);
-}
-
 void NodePoll::ask(Worker& worker, std::string_view question, int64_t timeout_ms,
                    const std::function<void(const Answers&)>& done) const {
-  if (!can_ask(worker)) return done({});
+  const bool is_understood = !capability || worker.node().active_protocol().supports(*capability);
+  if (worker.node().peers() == nullptr || !is_understood) return done({});
   const auto drop_lost_nodes = [&worker](PeerRequest& request) {
     std::erase_if(request.awaited, [&](const std::string& node) {
       return worker.executor().shards().to_node(node) == nullptr ||

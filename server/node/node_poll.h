@@ -3,6 +3,7 @@
 //   <name> 1 answer <worker> <id> <answer>
 #pragma once
 
+#include <optional>
 #include <span>
 
 #include "base/protocol_version.h"
@@ -20,17 +21,16 @@ struct NodePoll {
   using Answerer = std::function<bool(std::string_view question, const Reply& reply)>;
 
   // Calls `done` once, possibly before it returns. Leaves out this node, and nodes that disconnect, are declared dead
-  // or time out. Asks nobody while the cluster's protocol version is too old.
+  // or time out. Asks nobody while the cluster's protocol version lacks `capability`.
   void ask(Worker& worker, std::string_view question, int64_t timeout_ms,
            const std::function<void(const Answers&)>& done) const;
-  bool can_ask(Worker& worker) const;
   // On worker 0: a message from another node.
   Result<> receive(Worker& first, const std::string& node, std::span<const std::string_view> words,
                    const Answerer& answer) const;
 
   std::string_view name;
-  Capability capability;
   bool (*is_valid_answer)(std::string_view answer);
+  std::optional<Capability> capability = {};
 };
 
 }  // namespace capstan

@@ -33,8 +33,6 @@ bool advance_repair(Worker& worker, ShardId id, bool force, PeerRequest& request
 void request_repair(Worker& worker, ShardId shard, bool force, const std::function<void(const RepairReport&)>& done) {
   constexpr size_t kMaxWaiting = 64;
   if (worker.executor().shard(shard) == nullptr) return done({kClosedShard});
-  if (!supports(worker.executor().shard(shard)->protocol_version(), Capability::kMerkleRepair))
-    return done({"repair is not available until every node is upgraded"});
   if (worker.requests().count(kRepairMessage) >= kMaxWaiting) return done({"too many repairs are waiting"});
   const auto report = [&worker, shard, done](const PeerRequest& request) {
     if (!request.answers.empty())

@@ -6,7 +6,6 @@
 #include "server/execution/executor.h"
 #include "server/feed/standby_steps.h"
 #include "server/feed/standby_store.h"
-#include "server/feed/target_commands.h"
 #include "server/node/memory_survey.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
@@ -18,9 +17,6 @@ namespace {
 using backup::StandbyStatus;
 using CopyPhase = backup::StagedCopy::Phase;
 
-// Before protocol version 3, these two commands take the place of the steps.
-constexpr std::string_view kOldStatusStep = "changefeed|status";
-constexpr std::string_view kOldPromoteStep = "capstan|promote";
 constexpr int kStepAttempts = 5;
 
 constexpr std::string_view kHeldTtlsError =
@@ -42,7 +38,7 @@ bool has_batches_left(const StandbyStatus& status) {
 
 // ID belongs to a shard's first change, without which the later steps do nothing. W belongs to its last.
 Consistency consistency_of_step(std::string_view name, Consistency consistency) {
-  const bool is_whole_change = name == "demote" || name == "close" || name == kOldPromoteStep;
+  const bool is_whole_change = name == "demote" || name == "close";
   if (!is_whole_change && name != "fence") consistency.id.reset();
   if (!is_whole_change && name != "promote") consistency.write = {};
   return consistency;
@@ -95,8 +91,6 @@ void StandbyJob::install_held_copy() {
 void StandbyJob::promote(PromoteOptions options) {
   options_ = options;
   skips_failures_ = options.force;
-  if (!supports(worker_.executor().shard(0)->protocol_version(), Capability::kStandbyControl))
-    return run({step(kOldStatusStep, all_), stage(&StandbyJob::check_before_fence), step(kOldPromoteStep, all_)});
   checks_memory_ = !options.allow_eviction;
   run({step("inspect", all_), stage(&StandbyJob::check_before_fence), step("fence", first_), step("fence", others_),
        stage(&StandbyJob::finish_copies), step("install", all_), step("inspect", all_), stage(&StandbyJob::check_data),
@@ -178,8 +172,6 @@ void StandbyJob::refuse() {
 }
 
 void StandbyJob::demote(bool fences) {
-  if (!supports(worker_.executor().shard(0)->protocol_version(), Capability::kStandbyControl))
-    return fail(std::string(backup::kOldProtocolError));
   const auto begin = [this] {
     has_effect_ = true;
     next();
@@ -245,9 +237,6 @@ void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
   std::vector<std::string_view> words{"changefeed", "standby", "", name, copy};
   if (name == "promote" && has_held_ttls_) words.push_back(backup::kHeldTtlsFlag);
   if (name == "promote" && suspends_eviction_) words.push_back(backup::kOverLimitFlag);
-  if (name == kOldStatusStep) words = {"changefeed", "status", ""};
-  if (name == kOldPromoteStep) words = {"capstan", "promote"};
-  if (name == kOldPromoteStep && options_.force) words.emplace_back("force");
   const Consistency consistency = consistency_of_step(name, consistency_);
   if (consistency.write.is_set()) attempts = 1;  // a repetition would write nothing, and so wait for no replica
   calls_.send(calls_.command(shard, words, consistency), [=, self = shared_from_this()](Task&, std::string_view reply) {
@@ -262,9 +251,7 @@ void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std
     if (transient && attempts > 1) return submit(name, shard, attempts - 1);
     skipped_[position(shard)] = skips_failures_;
     (skips_failures_ ? skipped_error_ : error_) = reply.text;
-  } else if (name == kOldStatusStep) {
-    statuses_[position(shard)].target = from_bytes<backup::FeedStatus>(reply.text).value().target;
-  } else if (name != kOldPromoteStep) {
+  } else {
     statuses_[position(shard)] = from_bytes<StandbyStatus>(reply.text).value();
     if (name == "install" && has_batches_left(statuses_[position(shard)])) return submit(name, shard, kStepAttempts);
   }

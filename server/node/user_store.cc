@@ -2,7 +2,6 @@
 
 #include <absl/strings/str_join.h>
 
-#include "server/acl/older_nodes.h"
 #include "server/client/access_control.h"
 #include "server/client/client_set.h"
 #include "server/config/config_rewrite.h"
@@ -181,8 +180,6 @@ void UserStore::change(const acl::Author& author, const Edit& edit, const Done& 
       return Error{ErrorCode::kInvalid, "not applied, because this connection's own user has changed meanwhile"};
     const Result<std::string> text = edited_text(edit);
     if (!text) return text.error();
-    if (Result<> readable = acl::check_for_older_nodes(*text, node_.peers()->compatibility().version()); !readable)
-      return readable;
     map.settings[std::string(kUsersSetting)] = {*text, map.epoch};
     return {};
   };

@@ -68,8 +68,7 @@ void AntiEntropy::send(std::string_view node, const RepairMessage& message) {
 }
 
 bool AntiEntropy::may_coordinate() const {
-  return member_.serves() && member_.votes() && !services_.keyspace.damage().damaged() &&
-         supports(member_.protocol_version(), Capability::kMerkleRepair);
+  return member_.serves() && member_.votes() && !services_.keyspace.damage().damaged();
 }
 
 std::vector<std::string> AntiEntropy::voters() const {

@@ -94,12 +94,9 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](Index, std::string_view record) { return holds_context_of(record); },
                    options.pinned_bytes,
                    [this](PeerId peer) { return ready_to_lead(peer); },
-                   [this] { return supports(protocol_version_, Capability::kJournalEntries); },
                    services_.vote_file,
-                   [this] { return supports(protocol_version_, Capability::kLowDiskReports); },
                    [this](Index index) { return probe_record(index); },
                    [this] { return is_warming_up(); },
-                   [this] { return supports(protocol_version_, Capability::kFreeSpaceReports); },
                    [this] { return should_yield(); },
                },
                std::move(recovered), first_unapplied, seed, now),
@@ -406,7 +403,7 @@ void GroupMember::end_turn(Time now) {
   if (tracks_unsettled_ && group().rebuilding()) track_unsettled_keys(false);
   credit().set_recovering(is_replaying() || !is_whole(recovery()) ||
                           (group().leads() && replica_.applied() < inherited_));
-  replica_.set_bottleneck(credit().is_bottleneck() && supports(protocol_version_, Capability::kWarmUpReports));
+  replica_.set_bottleneck(credit().is_bottleneck());
   replica_.end_turn(now);
   notice_leadership(now);
   // A follower fetches while the entries commit.
@@ -496,9 +493,8 @@ void GroupMember::cut_log() {
 
 std::unique_ptr<LogHistory> GroupMember::make_history(Time now) {
   return std::make_unique<LogHistory>(
-      HistoryServices{shard_, log_, options_.log_bytes, protocol_version_, services_.journal, services_.keyspace,
-                      replica_, writers_, retired_writers_, services_.to_node, [this] { return others(); },
-                      services_.to_node_sharing},
+      HistoryServices{shard_, log_, options_.log_bytes, services_.journal, services_.keyspace, replica_, writers_,
+                      retired_writers_, services_.to_node, [this] { return others(); }, services_.to_node_sharing},
       options_.history_directory, options_.shards_on_disk, now);
 }
 
@@ -641,16 +637,15 @@ bool GroupMember::should_yield() const {
 }
 
 bool GroupMember::is_warming_up() const {
-  return supports(protocol_version_, Capability::kWarmUpReports) &&
-         (is_replaying() || replica_.lag().is_long() || credit().was_low() ||
-          services_.keyspace.rows().store().cache().is_preloading());
+  return is_replaying() || replica_.lag().is_long() || credit().was_low() ||
+         services_.keyspace.rows().store().cache().is_preloading();
 }
 
 void GroupMember::retire_writers(Time now) {
   if (!serves() || group().configuration().joint() || unsettled().is_backlog()) return;
   const std::optional<Dot> end = writers_.find_end(now);
   if (!end) return;
-  if (supports(protocol_version_, Capability::kFoldedWriters) && !retired_writers_.contains(kFoldedLog)) {
+  if (!retired_writers_.contains(kFoldedLog)) {
     Record enables_folding = blank_record(next_number());
     enables_folding.retires = Dot{kFoldedLog, 0};
     if (!propose(enables_folding, now)) return;
@@ -674,7 +669,6 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .leader = [this] { return leader(); },
           .whole = [this] { return is_whole(recovery()); },
           .store = [this] { return services_.store(rebuilt_state()); },
-          .protocol_version = [this] { return protocol_version(); },
           .old_state = services_.old_state};
 }
 

@@ -22,7 +22,6 @@
 
 #include "base/hlc.h"
 #include "base/ids.h"
-#include "base/protocol_version.h"
 #include "cluster/membership/lossy_voters.h"
 #include "cluster/membership/membership_planner.h"
 #include "lmdb-store/journal/journal.h"
@@ -117,13 +116,6 @@ class GroupMember {
   bool has_heard(consensus::PeerId peer, consensus::Time since) const;
   // The name of the node that leads; empty: none is known. It may be this one.
   std::string_view leader() const;
-
-  // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
-  ProtocolVersion protocol_version() const { return protocol_version_; }
-  void set_protocol_version(ProtocolVersion version) {
-    protocol_version_ = version;
-    writers_.set_protocol_version(version);
-  }
 
   // --- leading
   // It leads, and what it inherited is applied: commands can be evaluated on applied and pending state.
@@ -301,7 +293,6 @@ class GroupMember {
   const LogId log_;
   Options options_;
   const Services services_;
-  ProtocolVersion protocol_version_ = kNewestProtocol;
   RetiredWriters retired_writers_;
   WriterLogs writers_;
   Settler settler_;

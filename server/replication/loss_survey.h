@@ -5,7 +5,7 @@
 //   losses 1 <shard> answer <round> <ready> <intact> <copies>
 //
 // <ready> is 1 if the replica is complete and has applied <clock>. <intact> is 1 if it has not lost all of these keys.
-// <copies> is the number of its unverified copies. Needs Capability::kLossSurveys. Belongs to the shard's worker.
+// <copies> is the number of its unverified copies. Belongs to the shard's worker.
 #pragma once
 
 #include <functional>

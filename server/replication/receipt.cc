@@ -9,7 +9,7 @@ constexpr uint8_t kReceiptIsOk = 1;
 constexpr uint8_t kReceiptAborted = 2;
 constexpr uint8_t kReceiptHasEnds = 4;
 constexpr uint8_t kReceiptHasShards = 8;
-constexpr uint8_t kReceiptIsLarge = 16;  // release 0.6 ignores this flag, and keeps the receipt
+constexpr uint8_t kReceiptIsLarge = 16;
 
 template <typename Number>
 void encode_numbers(const std::vector<Number>& numbers, Encoder& out) {

@@ -89,9 +89,7 @@ void SelfRepair::drive(Time now) {
     return;
   }
   if (member_.group().leads()) return static_cast<void>(hand_over(now));
-  const bool possible =
-      !keyspace.damage().needs_salvage() && supports(member_.protocol_version(), Capability::kMerkleRepair);
-  if (!possible || now < copies_.next || member_.leader().empty()) return;
+  if (keyspace.damage().needs_salvage() || now < copies_.next || member_.leader().empty()) return;
   const std::vector<std::string> nodes = candidates(member_.group().configuration().members());
   if (nodes.empty()) return;
   const std::string& source = copies_.choose(nodes);

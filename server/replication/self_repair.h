@@ -24,8 +24,6 @@ class SelfRepair {
   // Polls the survey of all other members. If one of them has not lost the keys, the repair from it starts at once.
   std::optional<LossSurvey::Obstacle> poll_survey(LossSurvey::Copies copies, Time now);
   LossSurvey& survey() { return survey_; }
-  // The nodes of the other members, connected or not.
-  std::vector<std::string> other_nodes() const;
 
  private:
   struct Backoff {
@@ -37,6 +35,8 @@ class SelfRepair {
     void tried(const std::string& node, Time now, Random& random);
   };
 
+  // The nodes of the other members, connected or not.
+  std::vector<std::string> other_nodes() const;
   // The nodes of the other members that are connected. The first is the preferred one, or else the leader.
   std::vector<std::string> candidates(const std::vector<consensus::Member>& members) const;
 

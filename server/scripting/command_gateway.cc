@@ -135,9 +135,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   command.writer = &writer;
   // A command that pauses stops the script, which starts again as a transaction with locks.
   std::unique_ptr<CommandState> slices;
-  const bool may_pause =
-      shard_->reach.long_runs && supports(command.eval().protocol_version(), Capability::kLargeTransactions);
-  command.nested_state = may_pause ? &slices : nullptr;
+  command.nested_state = shard_->reach.long_runs ? &slices : nullptr;
   Stopwatch watch;
   if (spec->scope == Scope::kConnection) {
     if (!run_without_connection(command)) return {};
@@ -162,11 +160,7 @@ bool CommandGateway::run_without_connection(Call& call) {
 
 // Only a transaction can wait for other workers or nodes. Any other script stops here, and starts again as one.
 bool CommandGateway::await_reply(Call& call, const ScriptHost::FutureReply& reply) {
-  if (!shard_->pause) {
-    if (shard_->reach.later_replies) return false;
-    call.reply().error("ERR scripts cannot call this command until all nodes are upgraded to protocol version 3");
-    return true;
-  }
+  if (!shard_->pause) return false;
   while (!*reply) {
     if (!(*shard_->pause)()) return false;
   }

@@ -66,7 +66,6 @@ Result<> check_collisions(ScriptStore& store, std::span<const Library* const> li
 // Stores all of the libraries or none.
 Result<> install_libraries(Call& call, std::span<const std::string> sources, InstallMode mode) {
   ScriptStore store(call.eval());
-  if (!store.writable()) return Error{ErrorCode::kInvalid, std::string(ScriptStore::kNotWritable)};
   std::vector<const Library*> libraries;
   for (const std::string& source : sources) {
     const Result<const Library*> library = call.scripts->interpreter().load_library(source);
@@ -236,8 +235,7 @@ Outcome function_help(Call& call) {
 
 constexpr std::string_view kByCodeSize = "O(N) for N bytes of code";
 
-constexpr CommandDefaults kDefaults = {
-    .scope = Scope::kEveryShard, .group = "scripting", .protocol = first_version(Capability::kQuorums)};
+constexpr CommandDefaults kDefaults = {.scope = Scope::kEveryShard, .group = "scripting"};
 
 constexpr CommandSpec kSubcommands[] = {
     {.name = "load",

@@ -19,7 +19,7 @@ Result<const Callable*> compile_and_store(Call& call, std::string_view source) {
   ScriptStore store(call.eval());
   // A read may add to the Raft log, but not to a writer's log.
   const bool may_write = (call.spec->flags & kWrite) != 0 || call.eval().log().agreed();
-  if (!script || !may_write || !store.writable() || store.has_script(sha)) return script;
+  if (!script || !may_write || store.has_script(sha)) return script;
   store.add_script(sha, source);
   if (script_reach(call.eval(), call.spec->is(kInvokesScript), call.confined).other_shards)
     call.scripts->host().spread_script(source);
@@ -51,7 +51,6 @@ Outcome evalsha(Call& call) {
 }
 
 Outcome script_load(Call& call) {
-  if (!ScriptStore(call.eval()).writable()) return reply_error(call, ScriptStore::kNotWritable);
   const Result<const Callable*> script = compile_and_store(call, call.args[2]);
   if (!script) return reply_error(call, script.error().message);
   call.reply().bulk((*script)->name);
@@ -76,9 +75,7 @@ Outcome script_show(Call& call) {
 
 Outcome script_flush(Call& call) {
   if (!has_flush_mode_or_none(call)) return reply_error(call, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
-  ScriptStore store(call.eval());
-  if (!store.writable()) return reply_error(call, ScriptStore::kNotWritable);
-  store.remove_scripts();
+  ScriptStore(call.eval()).remove_scripts();
   return reply_ok(call);
 }
 
@@ -100,8 +97,7 @@ Outcome script_help(Call& call) {
 
 constexpr std::string_view kOnAllNodes = "request_policy:all_nodes response_policy:all_succeeded";
 
-constexpr CommandDefaults kDefaults = {
-    .categories = "scripting", .group = "scripting", .protocol = first_version(Capability::kQuorums)};
+constexpr CommandDefaults kDefaults = {.categories = "scripting", .group = "scripting"};
 
 constexpr CommandSpec kSubcommands[] = {
     {.name = "load",

@@ -47,13 +47,11 @@ struct ScriptReach {
   bool other_shards = false;    // else a key of another shard is an error
   bool long_runs = false;       // else it starts again with a longer time slice
   bool in_transaction = false;  // it is such a transaction
-  bool later_replies = false;   // it may become one in order to wait for a FutureReply
 };
 
 // Precondition: the call's record has begun. A long weak script must not depend on a majority.
 inline ScriptReach script_reach(const Evaluation& evaluation, bool invokes_script, bool confined) {
-  const bool has_transactions = invokes_script && supports(evaluation.protocol_version(), Capability::kTransactions);
-  return {has_transactions && !confined, has_transactions && evaluation.log().agreed(), false, has_transactions};
+  return {.other_shards = invokes_script && !confined, .long_runs = invokes_script && evaluation.log().agreed()};
 }
 
 // The shard whose record is being built.

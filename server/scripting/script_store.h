@@ -17,11 +17,6 @@ class ScriptStore {
  public:
   explicit ScriptStore(Evaluation& evaluation) : evaluation_(evaluation) {}
 
-  // Older nodes do not know the databases. It is the precondition of all changes.
-  bool writable() const { return supports(evaluation_.protocol_version(), Capability::kScripts); }
-  static constexpr std::string_view kNotWritable =
-      "ERR scripts and functions cannot be stored until all nodes are upgraded to protocol version 2";
-
   bool has_script(std::string_view sha) { return evaluation_.keys().exists(script_key(sha)); }
   std::string_view script_source(std::string_view sha) { return evaluation_.strings().get(script_key(sha)).value; }
   // `source` outlives the record.

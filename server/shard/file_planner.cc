@@ -41,7 +41,6 @@ FileJob plan_compaction(const FileFacts& facts) {
     return is_wasteful ? compaction_that_shrinks(facts) : compaction_for(DiskUse::kRequired, facts.compacted_bytes);
   if (facts.last == Rewrite::kCompaction && facts.has_last_failed && facts.since_last_ms < kAfterFailedRewriteMs)
     return {};
-  if (facts.must_migrate) return compaction_for(DiskUse::kRequired, facts.used_bytes);
   // The old file stays, so this frees nothing.
   if (facts.is_kept) return compaction_for(DiskUse::kOptionalCopy, facts.compacted_bytes);
   // Other shards cannot use this file's free pages. So on a full disk, even a small file is compacted.

@@ -38,7 +38,6 @@ struct FileFacts {
 
   // --- other reasons for a new file
   bool is_requested = false;  // a client, a split or a merge of shards waits for a compaction
-  bool must_migrate = false;  // from format 2
   bool is_kept = false;       // the file is also a PreviousFile
   bool was_cleared = false;   // a FLUSHDB or FLUSHALL has just been flushed
 

@@ -25,7 +25,6 @@ FileFacts random_file_facts(Random& random) {
           .is_damaged = random.chance(0.2),
           .is_untidy = random.chance(0.2),
           .is_requested = random.chance(0.2),
-          .must_migrate = random.chance(0.2),
           .is_kept = random.chance(0.2),
           .was_cleared = random.chance(0.2),
           .running = static_cast<Rewrite>(random.below(4)),

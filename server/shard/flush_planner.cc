@@ -67,8 +67,7 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   // changes on each page, and frees memory as it goes.
   const bool limits_writes = !is_one_job && dirty_bytes >= keyspace.memory().dirty_limit() / 8 * 7;
   const double speed = (trusts_speed ? pacer.speed() : DiskPacer::kMaxSpeed) * (limits_writes ? 4 : 1);
-  if (cost.favours_merge(speed) && file.has_checksums() && !keyspace.rows().has_cleared() &&
-      (is_one_job || monotonic_ms() >= next_merge_ms_)) {
+  if (cost.favours_merge(speed) && !keyspace.rows().has_cleared() && (is_one_job || monotonic_ms() >= next_merge_ms_)) {
     if (auto merge = claim_merge(sizes->used_bytes)) return {.merge = std::move(merge)};
   }
   // About a second of work, because writes and other shards may wait for the job.

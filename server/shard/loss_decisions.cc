@@ -80,8 +80,6 @@ std::optional<LossDecisions::Refusal> LossDecisions::check_own_replica(Kind kind
 std::optional<LossDecisions::Refusal> LossDecisions::check_other_replicas(Request& request) {
   if (!shard_.member || !is_whole(shard_.member->recovery())) return Refusal{kReplicaIsBusy, false};
   SelfRepair& repair = shard_.member->anti_entropy().self_repair();
-  if (!supports(shard_.member->protocol_version(), Capability::kLossSurveys) && !repair.other_nodes().empty())
-    return Refusal{"other nodes may have the lost keys, and cannot be asked until all nodes are upgraded"};
   if (!std::exchange(request.surveyed, true)) repair.survey().restart();
   const auto copies = request.kind == Kind::kAcceptLoss ? LossSurvey::Copies::kProtect : LossSurvey::Copies::kIgnore;
   const std::optional<LossSurvey::Obstacle> obstacle = repair.poll_survey(copies, boot_ns());

@@ -1,6 +1,7 @@
 #include "server/shard/previous_file.h"
 
 #include "lmdb-store/io/fault_guard.h"
+#include "lmdb-store/keyspace/file_upgrade.h"
 #include "server/process/log.h"
 #include "server/shard/quorums/loss_marker.h"
 
@@ -33,6 +34,7 @@ Result<> PreviousFile::open(ShardState& shard, const std::string& directory, Pla
   }
   auto store = platform.open_store(directory);
   if (!store) return store.error();
+  if (Result<> upgraded = lmdb_store::upgrade_file(**store); !upgraded) return upgraded;
   auto keyspace = lmdb_store::Keyspace::open(**store, options);
   if (!keyspace) return keyspace.error();
   shard.store = std::move(*store);

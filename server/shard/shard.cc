@@ -110,7 +110,6 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     const LogId fresh_log{LogId::kAgreedBit | with_identity_tag(shard.services.platform.random_word(),
                                                                 std::max(generation, Generation::kEviction))};
     if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
-    if (Result<> done = shard.maintenance.prevent_downgrade(); !done) return done;
     const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
                                                           shard.options.boot, shard.options.tail_may_be_lost);
     records_.set_logs(only_log, only_log);
@@ -271,7 +270,7 @@ bool Shard::turn(int64_t now_ms) {
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->memory().evict(kEvictionSlice);
   more |= shard.keyspace->expiry().free_discarded(kEvictionSlice);
-  shard.maintenance.turn(now_ms, protocol_version());
+  shard.maintenance.turn(now_ms);
   more |= shard.flushes.turn(shard.clock.time(now_ms));
   awaits_removals_ = shard.evictor.holds_writes() || shard.expiry.holds_writes();
   // A bulk write holds a lock, so it gets new credit before the parked writes do.
@@ -342,7 +341,6 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   parts.records.set_logs(std::make_shared<RaftLog>(*member),
                          std::make_shared<OwnWriterLog>(*member, *journal, *keyspace, options.tail_may_be_lost));
   member->writers().set_backlog_limit(options.group->backlog_limit);
-  member->set_protocol_version(parts.records.evaluation().protocol_version());
   parts.records.evaluation().dependencies().attach(&member->pending(), &member->unsettled());
 }
 
@@ -425,11 +423,7 @@ void Shard::set_log(LogId log) {
   CHECK(clustered_ && !impl_->founded_as);
   impl_->log = log;
 }
-ProtocolVersion Shard::protocol_version() const { return records_.evaluation().protocol_version(); }
-void Shard::set_protocol_version(ProtocolVersion version) {
-  records_.evaluation().set_protocol_version(version);
-  if (impl_->member) impl_->member->set_protocol_version(version);
-}
+void Shard::set_active_protocol(const ActiveProtocol& of_node) { records_.evaluation().set_active_protocol(of_node); }
 
 ShardStatus Shard::status() const {
   ShardStatus status;

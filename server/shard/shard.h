@@ -22,6 +22,7 @@
 #include <optional>
 #include <string>
 
+#include "base/protocol_version.h"
 #include "base/result.h"
 #include "cluster/map/slot_table.h"
 #include "cluster/net/outgoing_bytes.h"
@@ -196,9 +197,8 @@ class Shard {
   void set_active_expiry(bool on);
   // CLIENT PAUSE: expired keys are hidden but not removed.
   void pause_expiry(bool paused);
-  // The protocol version that all nodes support.
-  void set_protocol_version(ProtocolVersion version);
-  ProtocolVersion protocol_version() const;
+  // The argument outlives the shard.
+  void set_active_protocol(const ActiveProtocol& of_node);
 
   // --- this node's replica. Do not keep these four values across found() or delete_replica().
   ReplicaView replica() const { return ReplicaView(state_); }

@@ -294,7 +294,6 @@ BOOST_AUTO_TEST_CASE(a_crash_of_the_system_may_lose_the_tail_so_log_r_gets_a_new
 
 BOOST_AUTO_TEST_CASE(a_read_of_the_change_feed_waits_for_the_journals_sync) {
   World world(1);
-  world.shards[0]->set_protocol_version(kNewestProtocol);
   world.call(0, {"set", "k", "v"});
   resp::OutputBuffer out;
   const std::string present = to_bytes(backup::FeedCursor());

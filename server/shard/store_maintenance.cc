@@ -106,20 +106,9 @@ void StoreMaintenance::decide(LossDecisions::Kind kind, Done done) {
   });
 }
 
-// A node must start on a full disk too.
-Result<> StoreMaintenance::prevent_downgrade() {
-  if (store_.damaged() || store_.format() != lmdb_store::kCompressedFormat) return {};
-  store_.allow_format(lmdb_store::kNewestFormat);
-  const Result<> flushed = flushes_.flush_now(shard_.journal->end(), true);
-  return flushed || flushed.error().code == ErrorCode::kFull || store_.damaged() ? Result<>() : flushed;
-}
-
 // The caller's time only tells when to look again: it is a wall clock's.
-void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
+void StoreMaintenance::advance(int64_t now_ms) {
   last_turn_ms_ = now_ms;
-  if (supports(version, Capability::kCompression)) store_.allow_format(lmdb_store::kCompressedFormat);
-  if (supports(version, Capability::kJsonEdits)) store_.allow_format(lmdb_store::kJsonEditsFormat);
-  if (supports(version, Capability::kJsonCompaction)) store_.allow_format(lmdb_store::kNewestFormat);
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
@@ -134,7 +123,7 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);
   flush_after_deletions(now_ms);
-  advance_rewrite(now_ms, supports(version, Capability::kChecksums));
+  advance_rewrite(now_ms);
   awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || is_compacting();
 }
 
@@ -145,7 +134,6 @@ void StoreMaintenance::update_stats() {
   stats.figures["lmdb_salvages"] = shard_.keyspace->salvager().salvages();
   stats.figures["lmdb_lost_ranges"] = shard_.keyspace->lost().size();
   stats.figures["lmdb_damaged_shards"] = shard_.keyspace->damage().damaged();
-  stats.figures["lmdb_unchecksummed_shards"] = !store_.has_checksums();
 }
 
 // ---- scrubs
@@ -247,7 +235,7 @@ uint64_t StoreMaintenance::missing_room_for_rewrite(uint64_t final_bytes) const 
   return store_.measure_space().missing(lmdb_store::DiskUse::kOptionalCopy, bytes);
 }
 
-FileFacts StoreMaintenance::gather_facts(int64_t now_ms, bool may_migrate) const {
+FileFacts StoreMaintenance::gather_facts(int64_t now_ms) const {
   const lmdb_store::DiskShare& space = shard_.journal->space();
   const bool is_source = shard_.member && shard_.member->rebuilds().needed(boot_ns());
   return {.file_bytes = shard_.stats.file_bytes,
@@ -256,7 +244,6 @@ FileFacts StoreMaintenance::gather_facts(int64_t now_ms, bool may_migrate) const
           .is_damaged = store_.damaged(),
           .is_untidy = gauge_.is_untidy(),
           .is_requested = !compactions_.waiting.empty(),
-          .must_migrate = may_migrate && !store_.has_checksums(),
           .is_kept = needs_new_file_,
           .was_cleared = was_cleared_,
           .running = shard_.rewrite,
@@ -271,8 +258,8 @@ FileFacts StoreMaintenance::gather_facts(int64_t now_ms, bool may_migrate) const
           .since_last_ms = now_ms - last_rewrite_.ended_ms};
 }
 
-void StoreMaintenance::advance_rewrite(int64_t now_ms, bool may_migrate) {
-  const FileFacts facts = gather_facts(now_ms, may_migrate);
+void StoreMaintenance::advance_rewrite(int64_t now_ms) {
+  const FileFacts facts = gather_facts(now_ms);
   const FileJob job = plan_file_job(facts);
   if (facts.is_disk_short) gauge_.sample_soon();
   switch (job.kind) {
@@ -303,19 +290,17 @@ void StoreMaintenance::start_compaction(const FileJob& job, const FileFacts& fac
   constexpr int64_t kBetweenClaimsMs = 1000;  // further deletions may make room
   if (!facts.is_requested && (now_ms < next_claim_ms_ || rewrite_task_.is_kind_running())) return;
   Result<lmdb_store::DiskClaim> claim = store_.claim_space(job.use, job.claim_bytes);
-  if (!claim && !facts.is_requested && !facts.must_migrate) {
+  if (!claim && !facts.is_requested) {
     next_claim_ms_ = now_ms + kBetweenClaimsMs;
     if (job.use == lmdb_store::DiskUse::kShrinking) gauge_.sample_soon();
     return;
   }
-  const bool checksums = facts.must_migrate || store_.has_checksums();
-  auto work = [this, checksums, space = std::move(claim)](const auto& cancelled) mutable -> Result<> {
+  auto work = [this, space = std::move(claim)](const auto& cancelled) mutable -> Result<> {
     if (!space) return space.error();
-    return store_.compact({std::move(*space), checksums, [&cancelled] { return cancelled.load(); }});
+    return store_.compact({std::move(*space), [&cancelled] { return cancelled.load(); }});
   };
   if (!rewrite_task_.start(facts.is_requested, std::move(work))) return;
   shard_.rewrite = Rewrite::kCompaction;
-  if (facts.must_migrate) log_info("adding checksums to " + store_.data_path());
   compactions_.running = std::exchange(compactions_.waiting, {});
 }
 

@@ -1,6 +1,6 @@
 // Schedules the background work on a shard's data file (docs/reference/storage.md): the preload after a start, scrubs,
-// the salvage of a damaged file, and compactions, which also migrate format 2. file_planner.h decides on the rewrites.
-// Belongs to the shard's worker.
+// the salvage of a damaged file, and compactions. file_planner.h decides on the rewrites. Belongs to the shard's
+// worker.
 #pragma once
 
 #include <functional>
@@ -28,12 +28,9 @@ class StoreMaintenance {
     scrub_rate_ = bytes_per_second;
     scrub_interval_ms_ = interval_ms;
   }
-  // For a single node before its first write: makes release 0.3 refuse the file, because it would ignore JSON edits in
-  // the journal. A cluster's stored protocol version does that there.
-  Result<> prevent_downgrade();
-  // Once per loop iteration, before the flush scheduler's turn. The version tells which file formats are allowed.
-  void turn(int64_t now_ms, ProtocolVersion version) {
-    if (now_ms != last_turn_ms_ || awaited_) advance(now_ms, version);
+  // Once per loop iteration, before the flush scheduler's turn.
+  void turn(int64_t now_ms) {
+    if (now_ms != last_turn_ms_ || awaited_) advance(now_ms);
   }
   bool is_awaited() const { return awaited_; }
   // Ends all background work, before the shard closes.
@@ -78,7 +75,7 @@ class StoreMaintenance {
   };
 
   void decide(LossDecisions::Kind kind, Done done);
-  void advance(int64_t now_ms, ProtocolVersion version);
+  void advance(int64_t now_ms);
   void start_preload();
   bool is_scrub_due(int64_t now_ms) const;
   void advance_scrub(int64_t now_ms);
@@ -86,8 +83,8 @@ class StoreMaintenance {
   void reclaim_after_clear(int64_t now_ms);
   void flush_after_deletions(int64_t now_ms);
   void note_new_file(int64_t now_ms);
-  FileFacts gather_facts(int64_t now_ms, bool may_migrate) const;
-  void advance_rewrite(int64_t now_ms, bool may_migrate);
+  FileFacts gather_facts(int64_t now_ms) const;
+  void advance_rewrite(int64_t now_ms);
   void start_salvage(const FileJob& job);
   void start_compaction(const FileJob& job, const FileFacts& facts, int64_t now_ms);
   void end_rewrite(Result<> result, int64_t now_ms);

@@ -233,7 +233,8 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
   if (settings->supervised) notify_supervisor();
   health::NodeMonitor monitor(*node.value());
   node.value()->set_observer(monitor);
-  return node.value()->run();
+  const Result<> served = node.value()->run();
+  return served ? EXIT_SUCCESS : log_and_fail(*settings, served.error());
 }
 
 // Removes --force-new-cluster[=name,…] from the words, and returns the names.

@@ -398,7 +398,6 @@ inline constexpr Figure kFigures[] = {
      .description = "Shards with damaged data on this node's disk."},
     {.name = "lmdb_lost_ranges", .section = Figure::kLmdb, .kind = Figure::kGauge},
     {.name = "lmdb_unverified_keys", .section = Figure::kLmdb, .kind = Figure::kGauge},
-    {.name = "lmdb_unchecksummed_shards", .section = Figure::kLmdb, .kind = Figure::kGauge},
 
     // ---- INFO backup
     {.name = "feed_subscribers", .section = Figure::kBackup, .kind = Figure::kMaximum},

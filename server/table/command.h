@@ -16,7 +16,6 @@
 #include <string>
 #include <string_view>
 
-#include "base/protocol_version.h"
 #include "quorum/model/element_kind.h"
 
 namespace capstan {
@@ -139,8 +138,7 @@ enum CommandTrait : uint64_t {
   kChoosesCaching = 1ul << 29,      // for the next command of a tracking client
   kKeepsCachingChoice = 1ul << 30,  // for the command after it; subcommands inherit this
   kOnSentinelPort = 1ul << 31,      // that port may have no password, so it must not touch data or other clients
-  kServerState = 1ul << 32,      // it waits for the connection's earlier commands; the table sets it for group "server"
-  kPeersMayForward = 1ul << 33,  // to a shard, although its scope is the connection
+  kServerState = 1ul << 32,  // it waits for the connection's earlier commands; the table sets it for group "server"
 };
 
 // Positions of keys as Redis' COMMAND reports them: first, last (negative: from the end), step; first 0: no keys there.
@@ -215,8 +213,6 @@ struct CommandSpec {
   std::string_view tips = {};
   std::span<const KeyOption> key_options = {};
   AllKeys all_keys = AllKeys::kNo;
-  // Nodes with an older protocol version lack the command. The table raises this for a `since` of 7.2 or later.
-  ProtocolVersion protocol = kOldestProtocol;
   // The kind of collection that the command is about; kString: none in particular.
   ElementKind elements = ElementKind::kString;
   // With kBlindWrite or kOnlyAdds: whether these arguments make the command depend on the stored value after all.
@@ -238,14 +234,13 @@ struct CommandSpec {
 };
 
 // Values for the fields that a family's rows leave out, also those of subcommands. A command with subcommands takes
-// only the group and the protocol. HELP takes no keys, scope or elements.
+// only the group. HELP takes no keys, scope or elements.
 struct CommandDefaults {
   KeyPositions keys;
   Scope scope = Scope::kConnection;
   std::string_view categories;
   std::string_view group;
   std::string_view complexity;
-  ProtocolVersion protocol = kOldestProtocol;
   ElementKind elements = ElementKind::kString;
 };
 

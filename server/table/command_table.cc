@@ -12,7 +12,6 @@
 #include "server/table/call.h"
 #include "server/table/command_families.h"
 #include "server/table/complete_row.h"
-#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -101,8 +100,6 @@ std::vector<std::pair<CommandSpec, CommandDefaults>> sorted_commands() {
   return commands;
 }
 
-Outcome run_if_kind_is_supported(Call& call);
-
 class CommandTable {
  public:
   CommandTable() {
@@ -113,10 +110,8 @@ class CommandTable {
     for (const auto& [row, defaults] : top) rows_.push_back(complete_row(row, defaults));
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i, top[i].second);
     for (CommandSpec& row : rows_) {
-      row.number = own_functions_.size();
+      row.number = client_names_.size();
       client_names_.push_back(row.name);
-      own_functions_.push_back(row.run);
-      if (is_new_kind(row.elements) && (row.flags & kWrite) != 0) row.run = run_if_kind_is_supported;
       const bool movable =
           row.keys.numkeys != 0 || row.keys.streams != 0 || row.keys.listed != 0 || !row.key_options.empty();
       CHECK(!movable || (row.flags & kMovableKeys) != 0, row.name);
@@ -152,7 +147,6 @@ class CommandTable {
 
   std::span<const CommandSpec* const> sorted() const { return sorted_; }
   const std::vector<CommandSpec>& rows() const { return rows_; }
-  CommandFunction own_function(size_t number) const { return own_functions_[number]; }
 
   const CommandSpec* find(std::string_view name) const {
     if (name.size() > kMaxNameBytes) return nullptr;
@@ -171,14 +165,12 @@ class CommandTable {
     for (const CommandSpec& subcommand : spec.subcommands) {
       CommandSpec& row = rows_.emplace_back(complete_row(subcommand, defaults));
       row.container = &spec;
-      row.protocol = std::max(row.protocol, spec.protocol);
       row.traits |= spec.traits & kKeepsCachingChoice;
     }
     spec.subcommands = std::span(&rows_[first], rows_.size() - first);
   }
 
   std::vector<CommandSpec> rows_;
-  std::vector<CommandFunction> own_functions_;  // as the families define them
   std::vector<const CommandSpec*> sorted_;
   absl::flat_hash_map<std::string_view, const CommandSpec*> by_name_;
   std::deque<std::string> new_names_;
@@ -188,11 +180,6 @@ class CommandTable {
 CommandTable& table() {
   static CommandTable instance;
   return instance;
-}
-
-Outcome run_if_kind_is_supported(Call& call) {
-  if (!require_kind_support(call, call.spec->elements)) return Outcome::kDone;
-  return table().own_function(call.spec->number.value())(call);
 }
 
 }  // namespace

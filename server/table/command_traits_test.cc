@@ -72,7 +72,6 @@ BOOST_AUTO_TEST_CASE(every_write_needs_current_data_unless_it_assigns_adds_or_in
 BOOST_AUTO_TEST_CASE(only_known_commands_pass_guards) {
   BOOST_TEST(commands_with(kIgnoresElements) == "dbsize del exists flushall flushdb keys randomkey scan type unlink");
   BOOST_TEST(commands_with(kRunsDuringImport | kChangesImportMarks) == "flushall rdb.import changefeed|status");
-  BOOST_TEST(commands_with(kPeersMayForward) == "capstan|promote");
   BOOST_TEST(commands_with(kSubscribes) == "psubscribe ssubscribe subscribe");
   const std::string offered = commands_with(kOnSentinelPort);
   BOOST_TEST(offered.substr(0, offered.find(" command|")) ==

@@ -5,7 +5,7 @@
 
 namespace capstan {
 
-// Fills in the family's defaults, and the flags, traits and protocol that follow from other fields.
+// Fills in the family's defaults, and the flags and traits that follow from other fields.
 CommandSpec complete_row(CommandSpec row, const CommandDefaults& defaults);
 
 }  // namespace capstan

@@ -14,10 +14,6 @@ constexpr CommandDefaults kSetDefaults = {.keys = {1, 1, 1},
                                           .complexity = "O(1)",
                                           .elements = ElementKind::kMember};
 
-ProtocolVersion protocol_of(std::string_view since, ProtocolVersion stated = kOldestProtocol) {
-  return complete_row({.name = "any", .since = since, .protocol = stated}, {}).protocol;
-}
-
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(defaults_fill_only_the_fields_that_a_row_leaves_out) {
@@ -40,16 +36,6 @@ BOOST_AUTO_TEST_CASE(containers_and_their_help_get_no_keys) {
   const CommandSpec subcommand = complete_row(kOnlyHelp[0], kSetDefaults);
   BOOST_TEST((subcommand.keys == KeyPositions{} && subcommand.scope == Scope::kConnection));
   BOOST_TEST(subcommand.categories == "set");
-}
-
-BOOST_AUTO_TEST_CASE(a_new_redis_version_raises_the_protocol_and_never_lowers_it) {
-  const ProtocolVersion raised = first_version(Capability::kNewCommands);
-  for (const char* const since : {"1.0.0", "7.0.0", "capstan"})
-    BOOST_TEST(protocol_of(since) == kOldestProtocol, since);
-  for (const char* const since : {"7.2.0", "8.4.0", "10.0.0"}) {
-    BOOST_TEST(protocol_of(since) == raised, since);
-    BOOST_TEST(protocol_of(since, kNewestProtocol) == kNewestProtocol, since);
-  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()

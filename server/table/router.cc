@@ -140,12 +140,6 @@ bool Router::prefix_stays_with(std::string_view key, std::string_view prefix) co
   return table_.size() == 1 || (has_tag && shard_of(prefix) == shard_of(key));
 }
 
-std::map<ShardId, std::vector<size_t>> Router::group_by_shard(std::span<const std::string> keys) const {
-  std::map<ShardId, std::vector<size_t>> groups;
-  for (size_t i = 0; i < keys.size(); ++i) groups[shard_of(keys[i])].push_back(i);
-  return groups;
-}
-
 std::optional<Router::Location> Router::locate_first_key(const CommandSpec& spec, Words words) const {
   std::optional<Location> first;
   for_each_key(spec, words, [&](size_t key) {

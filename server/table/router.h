@@ -4,7 +4,6 @@
 
 #include <absl/functional/function_ref.h>
 
-#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -89,8 +88,6 @@ class Router {
   bool stays_in(ShardId shard, const CommandSpec& spec, Words words) const;
   // Whether every key that begins with `prefix` is in the shard of `key`.
   bool prefix_stays_with(std::string_view key, std::string_view prefix) const;
-  // The positions of the keys, by their shard.
-  std::map<ShardId, std::vector<size_t>> group_by_shard(std::span<const std::string> keys) const;
 
   // --- for the redirect port
   struct Location {

@@ -168,11 +168,9 @@ BOOST_FIXTURE_TEST_CASE(scripts_and_patterns_stay_in_their_shard, ThreeShards) {
   BOOST_TEST((!router.prefix_stays_with("a", "{b}weight_") && !router.prefix_stays_with("a", "a")));
 }
 
-BOOST_FIXTURE_TEST_CASE(keys_are_located_and_grouped, ThreeShards) {
+BOOST_FIXTURE_TEST_CASE(the_first_key_is_located, ThreeShards) {
   const Router::Location first = router.locate_first_key(*find_command("mget"), Command{"mget", "b", "a"}).value();
   BOOST_TEST((first.slot == 3300 && first.shard == 5));
-  const std::map<ShardId, std::vector<size_t>> groups{{0, {1}}, {3, {0, 3}}, {5, {2}}};
-  BOOST_TEST((router.group_by_shard(std::vector<std::string>{"a", "c", "b", "{a}1"}) == groups));
 }
 
 BOOST_AUTO_TEST_CASE(a_single_shard_takes_everything) {

@@ -38,9 +38,8 @@ struct VisibleKey {
 class TestReplica {
  public:
   // Without rules it is a single node.
-  TestReplica(LogId log, const ResolveRules* rules, ProtocolVersion version) : log_(log), rules_(rules) {
+  TestReplica(LogId log, const ResolveRules* rules) : log_(log), rules_(rules) {
     if (rules != nullptr) evaluation_.dependencies().attach(&pending_, nullptr);
-    evaluation_.set_protocol_version(version);
   }
 
   const Record& begin(Hlc stamp) {

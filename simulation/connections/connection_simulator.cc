@@ -85,22 +85,6 @@ void ConnectionSimulator::count_runs(const SimulatedNode& node) {
     const Figures& counted = executor->figures();
     if (counted["pipeline_runs"] != 0) findings_.checked["runs"] += counted["pipeline_runs"];
     if (counted["pipeline_returned_runs"] != 0) findings_.checked["returned runs"] += counted["pipeline_returned_runs"];
-    if (counted["pipeline_runs"] + counted["pipeline_returned_runs"] != 0 &&
-        !supports(cluster_.options().first_protocol, Capability::kRuns))
-      findings_.expect(std::ranges::all_of(cluster_.nodes(), &SimulatedNode::is_upgraded),
-                       "runs begin after the last upgrade", node.name);
-  }
-}
-
-void ConnectionSimulator::check_open_runs() {
-  if (supports(cluster_.options().first_protocol, Capability::kOpenRuns)) return;
-  const bool is_upgraded = std::ranges::all_of(cluster_.nodes(), &SimulatedNode::is_upgraded);
-  for (const SimulatedNode& node : cluster_.nodes()) {
-    if (!node.process) continue;
-    node.process->for_each_attempt([&](const TransactionAttempt& attempt) {
-      if (attempt.coordinator().header().returns_events)
-        findings_.expect(is_upgraded, "runs take messages only after the last upgrade", node.name);
-    });
   }
 }
 
@@ -164,7 +148,6 @@ uint64_t ConnectionSimulator::run(int milliseconds) {
     step_actors(true);
     disturb();
     cluster_.step(true);
-    check_open_runs();
   }
   cluster_.set_crash_point({});
   heal();

@@ -38,7 +38,6 @@ class ConnectionSimulator final : private SimulationObserver {
   void heal();
   void upgrade_next();
   void count_runs(const SimulatedNode& node);
-  void check_open_runs();
   void check_remains();
 
   Random random_;

@@ -70,8 +70,7 @@ class SimulatedCluster {
     bool elastic = false;          // nodes join and leave
     SimulatedProcess::Mutation mutation;
     unsigned founders = 1;  // of an elastic cluster
-    // False: requests are routed as before all nodes support transactions. MGET and the like are split, and
-    // other requests across shards are refused.
+    // False: the test has switched on RoutingMutant::kConfinesAllRequests, and replies to split commands have parts.
     bool has_transactions = true;
     ProtocolVersion first_protocol = kNewestProtocol;
     bool slow_disks = false;        // SimulatedNode::sync_time may be set

@@ -62,7 +62,6 @@ class SimulatedLinks final : public cluster::PeerLinks {
   size_t backlog(std::string_view) const override { return 0; }
   size_t memory_bytes() const override { return 0; }
   SharedBytes take_large_message() override { return {}; }
-  bool crowded(std::string_view) const override { return false; }
   int64_t round_trip_us(std::string_view) const override { return 0; }
   bool is_lossy(std::string_view node) const override { return lossy_peers.contains(node); }
 

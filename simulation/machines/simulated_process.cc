@@ -218,7 +218,6 @@ bool SimulatedProcess::begin_turn(unsigned index) {
   loop.wake_at = INT64_MAX;
   last_worker_ = index;
   worker.host().turn().end();  // a call between iterations may have cached the time
-  if (!has_transactions_) worker.host().turn().set_protocol_version(first_version(Capability::kTransactions) - 1);
   for (auto& [client, connection] : connections_) {
     if (connection.worker() != index || !connection.has_unsent()) continue;
     connection.send(random_);

@@ -197,15 +197,9 @@ record_new_cluster() {
 
 # The scope is stored in the cluster, so nodes that join get it too. The default does not replace a stored one.
 set_command_scope() {
-  local scope stored known
+  local scope stored
   scope=${COMMAND_SCOPE:-$(query "$fixed" '.metadata.annotations["capstan/default-scope"] // ""')}
   [[ $scope ]] || return 0
-  known=$(ask "$contact" CONFIG GET command-scope)
-  if [[ $known == '{}' ]]; then  # the cluster runs an image of 0.5, and must keep its scope when that is upgraded
-    record default-scope null
-    [[ $COMMAND_SCOPE != cluster ]] || report "Refusing commandScope: this image has no directive command-scope."
-    return
-  fi
   stored=$(ask "$contact" CAPSTAN CONFIG GET command-scope)
   [[ $stored == *\"command-scope\":\""$COMMAND_SCOPE"* ]] || ask "$contact" CAPSTAN CONFIG SET command-scope "$scope" >/dev/null
 }

@@ -12,6 +12,7 @@ from testbed.backup.standby_links import state
 from testbed.cluster import error_word, local
 from testbed.harness import wait_for
 from testbed.marks import quick
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
 
@@ -52,8 +53,7 @@ def test_under_load_while_the_leader_is_killed(context):
     accounts = ["account:%d" % n for n in range(40)]
     run_all(cluster.nodes[0], [("SET", "filler:%d" % n, "%01000d" % n) for n in range(3000)])
     cluster.wait_converged()
-    for node in cluster.nodes:
-        wait_for(lambda: b"protocol_version:1" not in node.call("INFO").value, "the versions agree", PATIENCE_S)
+    wait_for_version(cluster)
     cluster.isolate(*cluster.nodes)
     for node in cluster.nodes:
         run_all(node, [local("SET", "disputed", node.name), local("HSET", "h", "f", node.name), local("INCR", "sum")])

@@ -1,9 +1,9 @@
 """Expiry in a cluster of three zones, while the node of one zone is away."""
 
 from testbed.cluster import DEADLINE_S, local
-from testbed.harness import info, wait_for
 from testbed.marks import quick
 from testbed.monitoring.health_problems import expect_end, expect_problem, problems
+from testbed.releases.protocol_versions import wait_for_version
 
 ZONES = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
 KEYS = [b"session:%d" % number for number in range(20)]
@@ -11,8 +11,7 @@ KEYS = [b"session:%d" % number for number in range(20)]
 
 def start(context):
     cluster = context.cluster(3, {"shards": 3, "notify-keyspace-events": "Ex"}, zones=ZONES, network="loopback")
-    for node in cluster.nodes:
-        wait_for(lambda: int(info(node, "cluster")["cluster_protocol_version"]) >= 8, "the version rises", DEADLINE_S)
+    wait_for_version(cluster)
     for key in KEYS:
         assert cluster["n3"].call("CONSISTENCY", "EVENTUAL", "W", "ALL", "SET", key, "v", "EX", 1000).value == b"OK"
     return cluster

@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 
 from testbed.backup.backup_commands import archive, back_up, files, restore
-from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, attempt, dump, moment, repeatedly,
+from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, dump, moment, repeatedly,
                                          run_all, succeed, wait_archived, write_randomly)
 from testbed.backup.change_feed import command_line, lines, present, run
 from testbed.backup.link_relay import Relay
@@ -18,7 +18,7 @@ from testbed.marks import quick
 from testbed.migration.import_tools import SOURCE, following
 from testbed.nodes.resharding import (SLOTS, begin, keys_in, merge, slot_of, slots_by_shard, split, transfer,
                                       wait_for_phase, wait_for_transfer, wait_until_copied)
-from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.workloads.bank import ACCOUNTS, Bank, assert_balanced, open_accounts
 
 IO_THREADS = 2
@@ -196,10 +196,6 @@ def check_readers_that_were_down(context, first_tools):
         middle = context.random.randrange(len(found))
         assert_mirrors(found[:middle + 1] + lines(context, [source], "--cursor", found[middle]["cursor"]), source)
         assert not is_deleted(source, merged[0])
-        if first_tools is not context:
-            refused = attempt(first_tools, "backup", "--from", address(source), "--to", place)
-            assert "split or merged" in refused["error"]
-            assert "version 3" in restore(first_tools, place, target, "--replace", "--until", "latest")["error"]
         lines(context, [source], "--stop")
         with archive(context, source, place) as archiver, link(context, [source], [standby]) as tool:
             tool.wait_for(lambda: all(is_deleted(source, shard) for shard in merged), "merged shards are deleted")
@@ -216,14 +212,14 @@ def test_readers_that_were_down(context):
     check_readers_that_were_down(context, context)
 
 
-@needs_release(SECOND, "capstan-admin")
+@needs_release(LAST_RELEASE, "capstan-admin")
 def test_readers_of_the_last_release_are_continued(context):
     check_readers_that_were_down(context, with_released_link(context))
 
 
-@needs_release(SECOND, "capstan-admin")
+@needs_release(LAST_RELEASE, "capstan-admin")
 def test_the_tools_read_a_server_of_the_last_release(context):
-    source, target = context.server({"shards": 3}, program=released_server(SECOND)), context.server({"shards": 2})
+    source, target = context.server({"shards": 3}, program=released_server(LAST_RELEASE)), context.server({"shards": 2})
     cursor = present(context, [source])
     run_all(source, [("SET", account, 100) for account in ACCOUNTS])
     with tempfile.TemporaryDirectory() as place, archive(context, source, place) as archiver:

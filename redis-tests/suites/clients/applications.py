@@ -14,7 +14,7 @@ from testbed.marks import quick
 from testbed.nodes.resharding import begin, slots_by_shard, transfer
 from testbed.paths import APPLICATIONS
 from testbed.programs import output_of
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 IO_THREADS = 2
 
@@ -39,7 +39,7 @@ def run_across_a_failover(context, shards):
     install_node_packages()
     cluster = context.cluster(directives={**CALM, "stall-timeout": "9000", "shards": shards})
     leader = cluster.settle()
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     cluster.wait_until_serves()
     run_jobs(cluster.others(leader)[0], 10)
     leader.kill()

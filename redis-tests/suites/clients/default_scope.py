@@ -7,7 +7,7 @@ from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.nodes.settings import settings, wait_for_setting
 from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import EIGHTH, needs_release, released_server
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.releases.upgrades import upgrade
 from testbed.security.acl_users import accepts
 
@@ -43,9 +43,9 @@ def test_a_new_cluster(context):
              DEADLINE_S)
 
 
-@needs_release(EIGHTH)
+@needs_release(LAST_RELEASE)
 def test_a_cluster_of_0_8(context):
-    cluster = cluster_with_defaults(context, released_server(EIGHTH))
+    cluster = cluster_with_defaults(context, released_server(LAST_RELEASE))
     for node in cluster.nodes:
         upgrade(context, cluster, node)
     wait_for_version(cluster)

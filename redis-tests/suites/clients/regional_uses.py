@@ -17,7 +17,7 @@ from testbed.marks import quick
 from testbed.monitoring.surveys import survey
 from testbed.nodes.sites import quoted
 from testbed.project.manual_examples import code_blocks
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 STALL_TIMEOUT = 0
 
@@ -143,7 +143,7 @@ def test_five_libraries_through_a_cut(context):
     cluster = context.cluster(2, {"shards": 1, "strong-timeout": 2000}, zones=["east", "west"],
                               lines=["voter-dcs east"])
     wait_for(lambda: all(shard["voters"] == ["n1"] for shard in cluster.wait_for_moves()), "one voter", DEADLINE_S)
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     cluster.retry("n1", *quoted("consistency=local").split())
     wait_for(lambda: all(rule_of(node, "nearby") for node in cluster.nodes), "both sites have the login", DEADLINE_S)
     with contextlib.closing(Site(cluster["n1"])) as east, contextlib.closing(Site(cluster["n2"])) as west:

@@ -8,6 +8,7 @@ from testbed.clients.node_programs import run_node
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 from testbed.marks import quick
+from testbed.releases.protocol_versions import wait_for_version
 
 IO_THREADS = 2
 
@@ -19,13 +20,8 @@ OLDER_STACK_EXCHANGE = ("CLIENT", "SETNAME", "host(SE.Redis-v2.6.66.47313)")
 def settled_cluster(context, shards):
     context.require_capstan()
     cluster = cluster_with_ports(context, {"shards": shards, "io-threads": 2})
-    wait_for(lambda: all(map(is_upgraded, cluster.nodes)), "the newest protocol is in use", DEADLINE_S)
+    wait_for_version(cluster)
     return cluster, settle(cluster)[0]
-
-
-def is_upgraded(node):
-    with node.connect() as client:
-        return int(info(client, "cluster")["cluster_protocol_version"]) >= 3
 
 
 def primaries(nodes, introduction):

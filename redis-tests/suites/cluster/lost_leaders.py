@@ -19,6 +19,7 @@ from testbed.marks import quick_among
 from testbed.network.namespaces import Namespaces
 from testbed.nodes.links import cut_link, view, wait_until_linked
 from testbed.paths import APPLICATIONS
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.resp import encode
 
 STALL_TIMEOUT = 0
@@ -136,8 +137,7 @@ def start_cluster(context, nodes, shards):
     for node in cluster.nodes:
         node.directives["http-port"] = free_port()
     cluster.start().place_leaders()
-    wait_for(lambda: all(info(node)["cluster_protocol_version"] != "1" for node in cluster.nodes), "versions agree",
-             DEADLINE_S)
+    wait_for_version(cluster)
     replicas = {row["shard"]: [cluster[name] for name in row["target"]] for row in cluster.map("n1")["shards"]}
     survivor = min(cluster.nodes, key=lambda node: sum(node in group for group in replicas.values()))
     remote = {shard: group for shard, group in replicas.items() if survivor not in group}

@@ -12,7 +12,7 @@ from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.marks import quick
 from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import SEVENTH, needs_release
+from testbed.releases.released_server import LAST_RELEASE, needs_release
 from testbed.releases.upgrades import released_cluster, upgrade
 from testbed.resp import encode
 
@@ -144,9 +144,9 @@ def test_failovers_change_no_reply(context):
                                        first.resume, hand_over(second)])
 
 
-@needs_release(SEVENTH)
+@needs_release(LAST_RELEASE)
 def test_an_upgrade_changes_no_reply(context):
-    cluster = released_cluster(context, SEVENTH, 1)
+    cluster = released_cluster(context, 1)
     first, *others = cluster.others(cluster.settle()) + [cluster.settle()]
     upgrade(context, cluster, first)
     steps = [lambda node=node: upgrade(context, cluster, node) for node in others]

@@ -9,7 +9,6 @@ from testbed.marks import quick
 from testbed.nodes.settings import PATIENT
 from testbed.nodes.sites import BOTH_SITES, EXAMPLE, TWO_MACHINES, TWO_SITES, WEAK, Layout, Writers, quoted
 from testbed.nodes.starts import fails_to_start, flag, wait_for_log
-from testbed.releases.released_server import SIXTH, needs_release, released_server
 
 STEPS = [1, 2, 3, 4, 5]
 MISTAKES = [
@@ -162,12 +161,10 @@ def test_a_running_east_is_not_removed_and_a_removed_one_is_exported(context):
     assert cluster.retry("w1", "MGET", "a", "b") == [None, None]
 
 
-def lose_the_voter(context, program=None, network="loopback"):
+def lose_the_voter(context, network="loopback"):
     """Returns a stopped cluster, and its lost voter n3. n2 has two writes that n1 has missed."""
     cluster = context.elastic_cluster(3, PATIENT, "voter-dcs east", shards=2, zones=["west", "west", "east"],
                                       network=network, start=False)
-    for node in cluster.nodes:
-        node.program = program or node.program
     cluster.launch().wait_for_moves()
     cluster["n1"].kill()
     cluster.retry("n3", "CONSISTENCY", "STRONG", "W", 2, "SET", "a", "strong")
@@ -236,27 +233,3 @@ def test_a_survivor_that_is_far_behind_keeps_its_backlog(context):
         cluster.retry("n1", *local("SET", number, value))
     cluster.launch().wait_for_moves()
     assert cluster.retry("n1", "EXISTS", *range(130)) == 130
-
-
-@needs_release(SIXTH)
-def test_nodes_of_the_sixth_release(context):
-    cluster, lost = lose_the_voter(context, released_server(SIXTH))
-    first, second = cluster.nodes
-    first.program = cluster.program
-    with flag(first, "--force-new-cluster=n1,n2"):
-        lost.start()
-        fails_to_start(first, "n3 is running")
-        lost.kill()
-        cluster.launch()
-    wait_for_log(first, "upgrade it")
-    assert cluster.retry("n1", "CONSISTENCY", "EVENTUAL", "R", 1, "W", 2, "INCR", "c") == 1
-    assert len(cluster.map("n1")["nodes"]) == 3
-    second.program = cluster.program
-    second.restart()
-    cluster.wait_for_moves()
-    assert cluster.retry("n1", "MGET", "a", "b") == ["strong", "weak"]
-    lost.spawn()
-    assert lost.wait_exit(MOVE_DEADLINE_S) == 0
-    lost.program = cluster.program
-    with flag(lost):
-        assert lost.start().call("MGET", "a", "b").plain() == [b"strong", None]

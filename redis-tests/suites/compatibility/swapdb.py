@@ -197,16 +197,6 @@ def test_a_standby_shows_whole_swaps(context):
     assert_same(dump(target), dump(source))
 
 
-def test_a_released_standby_link_never_meets_a_swap(context):
-    server = filled_server(context, shards=2)
-    subscribe = ("CHANGEFEED", "SUBSCRIBE", "a", "standby 1")
-    run_all(server, [(*subscribe, 60000, 1 << 20, 0)])
-    expect(server, "SWAPDB 0 5", "-ERR a standby link")
-    expect(server, "MGET a b c d", [b"old"] * 4)
-    run_all(server, [(*subscribe, 0, 0, 0), SWAP])
-    assert "swapped" in str(server.call(*subscribe, 60000, 1 << 20, 0))
-
-
 def test_no_swap_during_an_import(context):
     server = filled_server(context, shards=2)
     run_all(server, [("RDB.IMPORT", "START", 1, "loading", 3_600_000, "MERGE", "ONLINE", "source:1", "")])

@@ -10,7 +10,7 @@ from testbed.harness import wait_for
 from testbed.marks import quick_among
 from testbed.nodes.conflicts import conflict_cluster, exchange_writes, next_timestamp
 from testbed.nodes.links import wait_for_links
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 STALL_TIMEOUT = 0
 
@@ -140,7 +140,7 @@ def test_stored_siblings_keep_their_writers_and_follow_a_new_policy(context):
 def test_refused_moves_keep_siblings(context):
     cluster = context.cluster(directives={**CALM, "shards": 3})
     node, other, _ = cluster.nodes
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     cluster.insist(node, "MSET", "{a}up", 1, "{b}up", 1, "{c}up", 1)
     cluster.isolate(other)
     for writer in (node, other):

@@ -14,7 +14,7 @@ from testbed.load import Load, NextNode
 from testbed.marks import quick
 from testbed.nodes import faults
 from testbed.nodes.conflicts import exchange_writes
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.resp import show
 
 IO_THREADS = 2
@@ -154,7 +154,7 @@ def expect_sound_registers(cluster, registers):
 def run(context, nodes):
     cluster = context.cluster(nodes, start=False)
     skew_clocks(context, cluster)
-    wait_until_upgraded(cluster.start())
+    wait_for_version(cluster.start())
     expect_skewed_clocks(cluster)
     plan = context.random.choices(faults.FAULTS, k=30) if context.deep else FAULTS[nodes]
     with RegisterLoad(cluster, context.random, len(plan)) as load:

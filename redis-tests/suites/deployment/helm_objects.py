@@ -10,7 +10,7 @@ from testbed.containers.control_plane import PORT, PROGRAMS, control_plane
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
-from testbed.releases.released_server import FIFTH
+from testbed.releases.released_server import RELEASES
 
 CHART = DEPLOY / "helm"
 LABELS = {"app.kubernetes.io/name": "capstan", "app.kubernetes.io/instance": "capstan"}
@@ -68,7 +68,7 @@ def check_kept(cluster):
 @quick
 def test_an_older_release_keeps_its_secrets_and_name(context):
     with api_server(context) as cluster:
-        output("git", "-C", DEPLOY.parent, "archive", "-o", cluster.folder / "old.tar", FIFTH, "deploy")
+        output("git", "-C", DEPLOY.parent, "archive", "-o", cluster.folder / "old.tar", RELEASES["0.5"], "deploy")
         output("tar", "-C", cluster.folder, "-xf", cluster.folder / "old.tar")
         cluster.helm("install", "capstan", cluster.folder / "deploy/helm")
         cluster.create("Secret", "capstan", data={"password": "b2xk"})

@@ -17,7 +17,7 @@ from testbed.containers.kubernetes_namespace import container_status, eventually
 from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import output
-from testbed.releases.released_server import FIFTH
+from testbed.releases.released_server import RELEASES
 from testbed.security.certificates import NEW_KEY, Authority
 
 machine = None
@@ -199,7 +199,8 @@ def test_a_new_release_gets_and_keeps_the_cluster_scope(context):
 
 def test_a_release_of_an_older_chart_keeps_its_scope(context):
     with Release(machine) as release:
-        output("git", "-C", ROOT, "archive", "--prefix=old/", "-o", release.folder / "old.tar", FIFTH, "deploy")
+        output("git", "-C", ROOT, "archive", "--prefix=old/", "-o", release.folder / "old.tar", RELEASES["0.5"],
+               "deploy")
         release.run("tar", "-xf", "old.tar")
         release.run("helm", "install", "capstan", "old/deploy/helm", "--values=-", "--wait", "--timeout=10m",
                     input=json.dumps(SMALL_NODES | NO_BACKUPS))

@@ -13,8 +13,8 @@ from testbed.harness import free_port, wait_for
 from testbed.marks import quick
 from testbed.monitoring.surveys import survey
 from testbed.paths import ROOT
-from testbed.releases.protocol_versions import wait_until_upgraded
-from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.releases.protocol_versions import LAST_RELEASE_VERSION, wait_for_version
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 
 CHANGED = "Another client has changed this"
 SAMPLES = {"string": ["SET", "one"], "hash": ["HSET", "f", "one"], "list": ["RPUSH", "one"], "set": ["SADD", "one"],
@@ -447,17 +447,17 @@ def test_a_read_only_user_changes_nothing(context):
             assert [reply.value for reply in admin.pipeline(state)] == before
 
 
-@needs_release(SECOND)
+@needs_release(LAST_RELEASE)
 def test_during_an_upgrade(context):
     with open_console(context) as console:
         cluster = context.cluster(directives=CALM, start=False, network="proxies")
         new, *old = cluster.nodes
         new.directives["http-port"] = free_port()
         for node in old:
-            node.program = released_server(SECOND)
+            node.program = released_server(LAST_RELEASE)
         cluster.start()
         cluster.insist(new, "HSET", "hash", "f", "one")
-        wait_until_upgraded(cluster)
+        wait_for_version(cluster, LAST_RELEASE_VERSION)
         if cluster.settle() is new:
             new.terminate()
             cluster.wait_for_leader(old)
@@ -467,5 +467,3 @@ def test_during_an_upgrade(context):
             console.visit(new, "keys", key="hash", level=level)
             edit(console, "Edit", {"Value": level})
             console.wait_for("#elements", level)
-        console.click("Cluster")
-        console.wait_for("#problems", "n2, n3 cannot be asked while a node runs an older release")

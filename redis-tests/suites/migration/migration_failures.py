@@ -12,7 +12,6 @@ from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, Impo
 from testbed.migration.interrupted_imports import OWN, interrupt_loading, target_with_data
 from testbed.migration.rdb_files import downloads, written
 from testbed.project.admin_tool import report
-from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all
 
 STALL_TIMEOUT = 0
@@ -66,22 +65,6 @@ def test_checks_come_before_deleting(context):
     assert run_import(context, server, taken, "--replace")["ok"]
 
 
-@needs_release(SECOND)
-def test_a_cluster_in_an_upgrade_is_refused(context):
-    program = released_server(SECOND)
-    cluster = context.cluster(directives=CALM, start=False)
-    for node in cluster.nodes:
-        node.program = program
-    cluster.start()
-    node = cluster.others(cluster.settle())[0]
-    node.terminate()
-    node.program = context.program
-    node.start()
-    cluster.wait_until_serves()
-    error = run_import(context, node, written(node, rdb_file(rdb_key("k", 1))), timeout=SHORT_S)["error"]
-    assert "Upgrade all its nodes" in error and node.call("EXISTS", "k").value == 0, error
-
-
 def test_lua_code_is_checked(context):
     target = target_with_data(context)
 
@@ -99,18 +82,18 @@ def test_lua_code_is_checked(context):
     assert target.call("FCALL", "answer", 0).value == 7 and target.call("KEYS", "*").plain() == [b"new"]
 
 
-class EarlierRelease(TargetRelay):
+class WithoutMarks(TargetRelay):
     def answer(self, server, command):
         if command[0] in (b"RDB.IMPORT", b"RDB.IMPORTS", b"RDB.CHECK", b"RDB.USAGE"):
             return b"-ERR unknown command\r\n"
         return super().answer(server, command)
 
 
-def test_a_release_without_marks_is_refused(context):
+def test_a_target_without_marks_is_refused(context):
     server = target_with_data(context)
-    with EarlierRelease(server) as relay:
+    with WithoutMarks(server) as relay:
         error = run_import(context, relay, written(server, rdb_file(rdb_key("k", 1))), "--replace")["error"]
-    assert "Upgrade all its nodes" in error and contents(server) == OWN, error
+    assert "cannot mark the target" in error and contents(server) == OWN, error
 
 
 def test_valkey_functions(context):

@@ -13,14 +13,14 @@ from testbed.monitoring.surveys import large_keys, survey
 from testbed.nodes.conflicts import make_siblings
 from testbed.nodes.resharding import split
 from testbed.project.admin_tool import admin, report
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 IO_THREADS = 2
 
 
 def sharded_cluster(context, **more):
     cluster = context.cluster(4, {**CALM, "shards": 3, "io-threads": 2, **more}, replicas=3)
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     return cluster
 
 
@@ -122,7 +122,7 @@ def test_the_scan_for_large_keys_changes_nothing(context):
 
 def test_the_scan_for_large_keys_leaves_siblings(context):
     cluster = http_cluster(context, 3, {"resolve": "manual* manual"})
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     node = cluster.settle()
     for key in ("manual", "lww"):
         make_siblings(Api(node), key)

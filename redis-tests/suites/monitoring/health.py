@@ -27,7 +27,7 @@ from testbed.paths import ROOT
 from testbed.programs import skewed_clock
 from testbed.project.admin_tool import admin, report, until_ok
 from testbed.released_data import directives
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.saved_directories import unpack
 from testbed.storage.data_files import data_file, flip, incompressible, maintain
 from testbed.storage.small_disks import SMALL, fill as fill_disk, free, small_disks
@@ -92,7 +92,7 @@ def test_a_node_with_a_foreign_certificate(context):
 
 def test_a_frozen_node_is_not_healthy(context):
     cluster = context.cluster(3, {**CALM, **QUIET, "stall-timeout": 600000})
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     node, frozen = cluster.others(cluster.settle())
     frozen.pause()
     assert frozen.name in problems(node)["node-down"]["message"]
@@ -186,7 +186,7 @@ def test_a_follower_whose_disk_fills(context):
     node.directives.update({"http-port": free_port(), "health-min-free-disk": 10})
     with small_disks(node):
         leader = cluster.start().settle()
-        wait_until_upgraded(cluster)
+        wait_for_version(cluster)
         fill_disk(node)
         expect_problem(context, node, "disk-low", "node n3 has 0 % of its disk free")
         assert problems(leader)["disk-low"]["nodes"] == ["n3"] and "disk-low" not in problems(leader, "LOCAL")
@@ -265,7 +265,7 @@ def test_certificates(context):
 
 def test_impossible_quorums_of_logins_and_rules(context):
     cluster = context.cluster(3, QUIET)
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     for node, most in ((cluster.nodes[0], 3), (context.server(QUIET), 1)):
         for text, *command, value in (("login app", "ACL", "SETUSER", "app", "on", "consistency=eventual,w=%d"),
                                       ("consistency rule", "CONFIG", "SET", "consistency", "k* eventual r=%d"),
@@ -292,7 +292,7 @@ def test_nodes_that_disagree(context):
     cluster = context.cluster(3, QUIET, start=False)
     node, other, ahead = cluster.nodes
     ahead.environment = skewed_clock(context, 60_000)
-    wait_until_upgraded(cluster.start())
+    wait_for_version(cluster.start())
     configure(other, "resolve", "cart:* union", "eventual-write-quorum", 4)
     expect_problem(context, other, "quorum-impossible", "node n2")
     expect_problem(context, node, "clock-skew", "the clock of node n3 is")
@@ -310,7 +310,7 @@ def test_nodes_that_disagree(context):
 
 def test_hints_and_a_split_wait_for_a_node(context):
     cluster, (home, _, lost), fallbacks = homes_and_fallbacks(context, QUIET)
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     lost.kill()
     cluster.insist(home, "CONSISTENCY", "EVENTUAL", "W", 3, "SET", "k", "v")
     holder = next(node for node in fallbacks if node.call("CAPSTAN", "HINTS").value)
@@ -324,7 +324,7 @@ def test_hints_and_a_split_wait_for_a_node(context):
 
 def test_leave_says_that_no_further_node_may_fail(context):
     cluster = context.cluster(3, {**CALM, **QUIET})
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     node = cluster.nodes[0]
     cluster["n3"].kill()
     wait_for(lambda: "node-down" in problems(node, "LOCAL"), "n3 has failed", DEADLINE_S)

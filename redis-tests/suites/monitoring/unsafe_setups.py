@@ -9,7 +9,6 @@ from testbed.marks import quick
 from testbed.monitoring.admin_status import ANY_DISK, unsafe, wait_for_versions
 from testbed.monitoring.surveys import survey
 from testbed.project.admin_tool import admin, report
-from testbed.releases.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 
 EXT4, TMPFS, NFS = "ef53", "01021994", "6969"
 
@@ -66,29 +65,3 @@ def test_an_open_cluster_port(context):
         raise Skip("needs addresses other than loopback")
     found = unsafe(context, cluster.start().nodes[0])
     assert "n1" in found["no-cluster-secret"] and "n1" in found["plain-cluster-port"]
-
-
-def names_an_earlier_release(commit, context):
-    cluster = context.cluster(3, CALM, start=False)
-    new, old, _ = cluster.nodes
-    old.program, name = released_server(commit), f"0.{PROTOCOL_VERSIONS[commit]}"
-    cluster.start()
-    version = info(new, "server")["capstan_version"]
-    wait_for_versions(context, new, version, name, "0.4")
-    wait_for_versions(context, old, None, name, None)
-    assert all("Not all nodes" in admin(context, node, "status", "--production").stdout for node in (new, old))
-
-
-@needs_release(FIRST)
-def test_release_0_1(context):
-    names_an_earlier_release(FIRST, context)
-
-
-@needs_release(SECOND)
-def test_release_0_2(context):
-    names_an_earlier_release(SECOND, context)
-
-
-@needs_release(THIRD)
-def test_release_0_3(context):
-    names_an_earlier_release(THIRD, context)

@@ -32,26 +32,18 @@ def test_compressed_values_are_read_changed_and_expired_from_disk(context):
     assert inspect(server, "verify").returncode == 0
 
 
-def test_a_single_node_raises_the_format_before_its_first_write(context):
-    context.require_capstan()
-    server = context.server(directives(SCENARIOS["one_node_clean"][1]), start=False)
-    expected = unpack("45f0768", "one_node_clean", [server])
-    assert "format 4" in inspect(server, "status").stdout
-    server.start().kill()
-    assert "format 4" not in inspect(server, "status").stdout
-    wait_until_holds([server.start()], "STRONG", expected)
-
-
-def test_a_released_directory_gets_the_newest_format(context):
+def test_a_released_directory_gets_the_newest_format_at_the_start(context):
     context.require_capstan()
     shards = SCENARIOS["one_node_clean"][1]
-    server = context.server(directives(shards), start=False)
-    expected = unpack("35fb935", "one_node_clean", [server])
-    assert inspect(server, "status").stdout.count("format 3") == shards
-    maintain(server.start(), "COMPACT")
-    assert inspect(server, "status").stdout.count("format 6") == shards
-    wait_until_holds([server.crash()], "STRONG", expected)
-    assert inspect(server, "verify").returncode == 0
+    for release, old_format in (("35fb935", "format 3"), ("45f0768", "format 4")):
+        server = context.server(directives(shards), start=False)
+        expected = unpack(release, "one_node_clean", [server])
+        assert old_format in inspect(server, "status").stdout
+        server.start().kill()
+        assert inspect(server, "status").stdout.count("format 6") == shards
+        maintain(server.start(), "COMPACT")
+        wait_until_holds([server.crash()], "STRONG", expected)
+        assert inspect(server, "verify").returncode == 0
 
 
 def test_a_run_without_writes_leaves_no_large_segment(context):

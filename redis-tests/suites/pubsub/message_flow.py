@@ -7,8 +7,8 @@ from testbed.clients.listeners import calm_cluster, links_of, next_message, subs
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 from testbed.marks import quick
-from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.releases.protocol_versions import LAST_RELEASE_VERSION, wait_for_version
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.resp import encode
 from testbed.workloads.threads import in_parallel
 
@@ -161,14 +161,14 @@ def test_a_frozen_node_holds_up_publishers_only_for_a_while(context):
             expect_connected(spared, first, "quiet")
 
 
-@needs_release(SECOND)
+@needs_release(LAST_RELEASE)
 def test_a_mixed_cluster_delivers_through_its_upgrade(context):
-    program = released_server(SECOND)
+    program = released_server(LAST_RELEASE)
     cluster = context.cluster(directives={**WORKERS, "notify-keyspace-events": "E$"}, start=False)
     old = cluster.nodes[0]
     old.program = program
     cluster.start()
-    wait_for_version(cluster, 2)
+    wait_for_version(cluster, LAST_RELEASE_VERSION)
     listeners = [subscriber(node, "PSUBSCRIBE *") for node in cluster.nodes]
 
     def expect_delivery():

@@ -14,7 +14,7 @@ from testbed.load import Load
 from testbed.marks import quick
 from testbed.nodes.resharding import MIDDLE, SLOTS, keys_in, slot_of, slots_by_shard
 from testbed.project.admin_tool import admin, report
-from testbed.releases.released_server import FOURTH, needs_release, released_server
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.workloads.shard_sizes import fill, wait_for_keys
 
 IO_THREADS = 2
@@ -181,7 +181,7 @@ def test_a_sample_has_bounded_size(context):
 def test_a_cluster_is_sampled_at_every_node(context):
     cluster = context.cluster(directives={**CALM, "shards": 2})
     cluster.wait_until_serves()
-    wait_for(lambda: all(info(node)["cluster_protocol_version"] != "1" for node in cluster.nodes), "versions agree")
+    wait_for_version(cluster)
     (low,), (high,) = keys_in(LOWER, 1, "low"), keys_in(UPPER, 1, "high")
     load = repeating(cluster["n2"], [("EVAL", TOUCH_ARGUMENT, 1, low, high), ("GET", low)])
     with repeating(cluster["n3"], [("CONSISTENCY", "EVENTUAL", "MSET", low, 1, high, 1), ("GET", low)], load):
@@ -193,15 +193,6 @@ def test_a_cluster_is_sampled_at_every_node(context):
     text = dry_run_text(context, cluster["n1"], 3)
     assert "balances the bytes, because n3 did not answer" in text and "incomplete: n3" in text, text
     assert "n3 did not answer" in dry_run(context, cluster["n1"], 3, "--by", "load")["error"]
-
-
-@needs_release(FOURTH)
-def test_older_nodes_are_not_sampled(context):
-    cluster = context.cluster(directives=CALM, start=False)
-    cluster["n3"].program = released_server(FOURTH)
-    cluster.start().wait_until_serves()
-    assert "n2,n3 cannot be sampled until all nodes are upgraded" in dry_run_text(context, cluster["n1"], 2)
-    assert "not sampled: the node lacks CAPSTAN TRAFFIC" in dry_run_text(context, cluster["n3"], 2)
 
 
 @contextlib.contextmanager

@@ -9,7 +9,7 @@ from testbed.harness import info, wait_for
 from testbed.marks import quick
 from testbed.nodes.conflicts import exchange_writes, next_timestamp
 from testbed.project.manual_examples import code_blocks
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 from compare.cases import all_cases
 from compare.engine import Comparison
 
@@ -26,7 +26,7 @@ shared = {}
 
 def setup(context):
     shared["cluster"] = context.cluster(directives={**CALM, "stall-timeout": "9000"})
-    wait_until_upgraded(shared["cluster"])
+    wait_for_version(shared["cluster"])
 
 
 def leader_and_followers():

@@ -5,7 +5,7 @@ import pathlib
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 from testbed.marks import quick
-from testbed.releases.released_server import EIGHTH, needs_release, released_server
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.security.acl_users import accepts, ok
 
 IO_THREADS = 2
@@ -116,9 +116,10 @@ def test_a_node_that_was_down_when_the_users_were_first_stored(context):
     wait_for_names(cluster.nodes, "app default made")
 
 
-@needs_release(EIGHTH)
+@needs_release(LAST_RELEASE)
 def test_the_first_start_after_0_8_only_records(context):
-    server = write_users(context.server(program=released_server(EIGHTH), start=False), early="a", late="a").start()
+    server = context.server(program=released_server(LAST_RELEASE), start=False)
+    write_users(server, early="a", late="a").start()
     ok(server, "ACL SETUSER made on >a")
     server.program = context.program
     assert names(write_users(server, late="a").restart()) == "default early late made"

@@ -3,7 +3,7 @@
 from testbed.cluster import CALM
 from testbed.marks import quick
 from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import EIGHTH, needs_release
+from testbed.releases.released_server import LAST_RELEASE, needs_release
 from testbed.releases.upgrades import released_cluster, upgrade
 from testbed.security.acl_users import login
 
@@ -37,9 +37,9 @@ def test_two_users_choose_one_name(context):
     assert counts(cluster["n2"], "bob", 8) == {4}
 
 
-@needs_release(EIGHTH)
+@needs_release(LAST_RELEASE)
 def test_ids_match_during_and_after_the_upgrade(context):
-    cluster = released_cluster(context, EIGHTH, shards=3)
+    cluster = released_cluster(context, shards=3)
     add_users(cluster)
     for serial, upgraded in enumerate(cluster.nodes, 1):
         cluster.place_leaders()

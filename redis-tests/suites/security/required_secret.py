@@ -10,7 +10,7 @@ from testbed.harness import ServerFailed, Skip, wait_for
 from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.project.config_files import check
-from testbed.releases.released_server import EIGHTH, needs_release, released_server
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.workloads.mixed_load import MixedLoad
 
 STALL_TIMEOUT = 0
@@ -86,6 +86,6 @@ def test_a_running_cluster_gets_its_first_secret(context):
     give_first_secret(context, context.program)
 
 
-@needs_release(EIGHTH)
+@needs_release(LAST_RELEASE)
 def test_the_upgrade_from_0_8_adds_the_secret(context):
-    give_first_secret(context, released_server(EIGHTH))
+    give_first_secret(context, released_server(LAST_RELEASE))

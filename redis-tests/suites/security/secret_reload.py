@@ -6,7 +6,6 @@ from testbed.cluster import SECRET
 from testbed.marks import quick
 from testbed.monitoring.health_problems import expect_end, expect_problem, problems
 from testbed.nodes.links import wait_until_linked
-from testbed.releases.released_server import FOURTH, needs_release, released_server
 from testbed.security.cluster_secrets import RETIRED, reload, secret_file, wait_until_retired
 from testbed.workloads.mixed_load import MixedLoad
 
@@ -97,19 +96,3 @@ def test_restarts_and_a_node_that_is_down(context):
     reload(third, "new")
     wait_until_retired(third)
     assert cluster.retry("n3", "GET", "k") == "2"
-
-
-@needs_release(FOURTH)
-def test_a_node_of_the_last_release_needs_a_restart(context):
-    cluster = with_secret_files(context)
-    first, older, third = cluster.nodes
-    older.program = released_server(FOURTH)
-    wait_until_linked(cluster.start())
-    for node in (first, third):
-        reload(node, "new")
-    cluster.retry("n1", "CONSISTENCY", "STRONG", "W", "ALL", "SET", "k", "v")
-    assert problems(first, "LOCAL")[UNFINISHED]["message"].endswith("waits for n2")
-    secret_file(older).write_text("new")
-    older.restart()
-    wait_until_retired(first, third)
-    wait_until_linked(cluster)

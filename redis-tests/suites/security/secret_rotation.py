@@ -7,7 +7,6 @@ from testbed.cluster import DEADLINE_S, SECRET
 from testbed.harness import wait_for
 from testbed.marks import quick_among
 from testbed.nodes.links import cut_link, wait_for_relay, wait_until_linked
-from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.mixed_load import MixedLoad
 
 STALL_TIMEOUT = 0
@@ -70,16 +69,6 @@ def connect_through_a_relay(tls, context):
     assert wait_for_relay(cluster["n1"], cluster["n3"]) == "n2"
 
 
-def roll(cluster, program, directives):
-    for node in (cluster["n2"], cluster["n1"], cluster["n3"]):
-        assert node.terminate() == 0
-        node.program = program
-        node.directives.update(directives)
-        node.start()
-        wait_until_linked(cluster)
-        cluster.wait_until_serves()
-
-
 def padded_file(cluster):
     path = pathlib.Path(cluster["n1"].root, "secret")
     path.write_bytes(b" old \r\n")
@@ -93,17 +82,3 @@ def test_both_spellings_of_a_padded_file_are_valid(context):
         cluster["n2"].kill()
         cluster["n2"].directives["cluster-secret"] = spelling
         cluster.start().wait_until_serves()
-
-
-@needs_release(SECOND)
-def test_upgrade_with_a_padded_file(context):
-    for directive, more in (("cluster-secret-file", {}), ("cluster-previous-secret-file", {"cluster": NEW})):
-        cluster = context.cluster(directives={"journal-limit": "1gb"}, start=False)
-        path = padded_file(cluster)
-        for node in cluster.nodes:
-            node.program = released_server(SECOND)
-            node.directives["cluster-secret-file"] = path
-        cluster.start().wait_until_serves()
-        for node in cluster.nodes:
-            del node.directives["cluster-secret-file"]
-        roll(cluster, context.program, {directive: path, **more})

@@ -2,12 +2,11 @@
 
 from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
 from testbed.backup.standby_links import catch_up, drop_changes, link, promote, refusal, with_released_link
-from testbed.cluster import error_word
 from testbed.datatypes.bulk_streams import creation
-from testbed.datatypes.bulk_writes import in_progress, set_applying, sliced_server
+from testbed.datatypes.bulk_writes import set_applying, sliced_server
 from testbed.harness import wait_for
 from testbed.marks import quick
-from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.workloads.sample_data import assert_holds, contents
 
 SMALL_SEGMENTS = False
@@ -19,37 +18,29 @@ def deliver(node, key):
 
 
 @quick
-def test_a_source_makes_no_bulk_write_that_a_released_standby_would_drop(context):
-    source = sliced_server(context)
+def test_a_source_refuses_the_link_of_0_2(context):
+    context.require_capstan()
+    source = context.server()
     subscribe = ("CHANGEFEED", "SUBSCRIBE", "", "standby 1")
-    run_all(source, [*creation("a"), *creation("b"), *creation("c")])
-    set_applying(False, source)
-    assert deliver(source, "a") == 50 and in_progress(source) == 1
-    assert error_word(source.call(*subscribe, 60000, 1 << 20, 0)) == "TRYAGAIN"
-    set_applying(True, source)
-    run_all(source, [(*subscribe, 60000, 1 << 20, 0), ("XLEN", "a")])
-    set_applying(False, source)
-    assert deliver(source, "b") == 50 and in_progress(source) == 0
-    run_all(source, [(*subscribe, 0, 0, 0)])
-    assert deliver(source, "c") == 50 and in_progress(source) == 1
+    assert b"too old" in source.call(*subscribe, 60000, 1 << 20, 0).raw
+    run_all(source, [(*subscribe, 0, 0, 0)])  # a directory may still have that subscription
 
 
-@needs_release(SECOND, "capstan-admin")
-def test_a_released_standby_takes_only_the_released_link(context):
-    source, target = sliced_server(context), context.server(program=released_server(SECOND))
-    assert "upgrade" in refusal(context, source, target)
-    with link(with_released_link(context), [source], [target]) as tool:
+@needs_release(LAST_RELEASE)
+def test_a_released_standby_takes_a_bulk_write(context):
+    source, target = sliced_server(context), context.server(program=released_server(LAST_RELEASE))
+    with link(context, [source], [target]) as tool:
         run_all(source, creation("s"))
         catch_up(tool, source, target)
         set_applying(False, source)
         deliver(source, "s")
+        set_applying(True, source)
         catch_up(tool, source, target)
         promote(target)
-    set_applying(True, source)
-    assert_holds(target, contents(source))  # without `active-time`, which the release lacks
+    assert_holds(target, contents(source))
 
 
-@needs_release(SECOND, "capstan-admin")
+@needs_release(LAST_RELEASE, "capstan-admin")
 def test_the_links_take_over_from_each_other(context):
     old = with_released_link(context)
     source, target = context.server({"shards": "2"}), context.server({"shards": "3"})
@@ -64,27 +55,20 @@ def test_the_links_take_over_from_each_other(context):
         promote(target)
         assert tool.report()["promoted"]
     assert_same(dump(target), dump(source))
-    target.call("FLUSHALL")
     assert "promoted" in refusal(old, source, target.restart())
-    run_all(target, [("SET", "k", "v"), ("CAPSTAN", "DEMOTE")])
-    assert "holds data" in refusal(old, source, target)
-    assert target.call("GET", "k").plain() == b"v"
 
 
-@needs_release(SECOND, "capstan-admin")
+@needs_release(LAST_RELEASE)
 def test_a_promotion_during_a_rolling_upgrade(context):
-    old = with_released_link(context)
     source = context.server()
     for entry in (0, 2):
         target = context.cluster(3, {"shards": "3"}, start=False)
-        target.nodes[0].program = released_server(SECOND)
+        target.nodes[0].program = released_server(LAST_RELEASE)
         target.start()
         target.wait_until_serves()
         target.insist(target.nodes[0], "FLUSHALL")
-        assert "upgrade" in refusal(context, source, target.nodes[2])
-        with link(old, [source], target.nodes) as tool:
+        with link(context, [source], target.nodes) as tool:
             catch_up(tool, source, target.nodes[entry])
-            assert b"protocol version 3" in target.nodes[2].call("CAPSTAN", "DEMOTE").value
             promote(target.nodes[entry])
             assert tool.report()["promoted"]
         wait_for(lambda: not any(target.nodes[1].call("SET", n, 1).is_error for n in range(20)), "writes", PATIENCE_S)

@@ -11,6 +11,7 @@ from testbed.marks import quick
 from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
 from testbed.nodes.lost_disks import lose_disk
 from testbed.released_data import SCENARIOS, directives
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.saved_directories import unpack, wait_until_holds
 from testbed.storage.damaged_values import ITEMS, MARKERS, NO_SCRUB, STRINGS, WRITES, damage_values, filled_server
 from testbed.storage.data_files import (PAGE_BYTES, data_file, flip, incompressible, inspect, lmdb_field, lose_write,
@@ -176,7 +177,7 @@ def test_a_released_directory_gets_checksums(context):
     expected = unpack("b7cfa69", "one_node_killed", [server])
     assert "format 2" in inspect(server, "status").stdout
     server.start().crash()
-    wait_for(lambda: lmdb_field(server, "unchecksummed_shards") == 0, "all shards are migrated", DEADLINE_S)
+    assert "format 2" not in inspect(server, "status").stdout
     wait_until_holds([server.crash()], "STRONG", expected)
     server.terminate()
     verdict = inspect(server, "verify")
@@ -259,7 +260,7 @@ def test_a_state_transfer_spreads_no_damage(context):
     cluster.insist(source, "MSET", "{a}same", "same-value", "{a}other", 1, "changed", 1, "stale", "stale-1")
     for node in cluster.nodes:
         eventually(node, "CONSISTENCY LOCAL GET changed", b"1")
-        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    wait_for_version(cluster)
     lagging.terminate()
     cluster.insist(source, "MSET", "{a}other", 2, "changed", "changed-value")
     eventually(source, "CONSISTENCY LOCAL GET {a}other", b"2")
@@ -287,7 +288,7 @@ def cluster_with_a_lagging_replica(context, values, *missed):
     cluster.insist(lagging, "MSET", *(word for pair in values.items() for word in pair))
     for node in cluster.nodes:
         eventually(node, "CONSISTENCY LOCAL MGET " + " ".join(values), list(values.values()))
-        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    wait_for_version(cluster)
     lagging.terminate()
     for command in (*missed, ("SET", "missed", 1)):
         cluster.insist(current[0], *command)
@@ -397,7 +398,7 @@ def test_a_loss_can_be_accepted_once_the_missing_node_is_removed(context):
     cluster.retry("n1", "SET", "key", "only-copy")
     for node in cluster.nodes:
         eventually(node, "CONSISTENCY LOCAL GET key", b"only-copy")
-        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    wait_for_version(cluster)
     for node in cluster.nodes:
         node.terminate()
         flip(data_file(node), b"only-copy")
@@ -433,7 +434,7 @@ def test_a_move_keeps_the_replica_that_has_the_only_copy(context):
     cluster.retry("n1", "SET", "key", "only-copy")
     for node in cluster.nodes:
         eventually(node, "CONSISTENCY LOCAL GET key", b"only-copy")
-        wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+    wait_for_version(cluster)
     leaving, staying = cluster["n3"], [cluster["n1"], cluster["n2"]]
     leaving.terminate()
     cluster.retry("n1", "SET", "missed", 1)
@@ -456,8 +457,7 @@ def bitmap_with_a_dropped_write(context, marker):
     """The page with the marker misses the second of two weak writes, which patch different blocks."""
     cluster = context.cluster(1, {**CALM, **NO_SCRUB})
     node = cluster.nodes[0]
-    wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
-    wait_for(lambda: lmdb_field(node, "unchecksummed_shards") == 0, "the file has checksums", DEADLINE_S)
+    wait_for_version(cluster)
     mask = int.from_bytes(b"bit-mask", "little")
     bits = [80063 - bit for bit in range(64) if mask >> bit & 1]
     script = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"

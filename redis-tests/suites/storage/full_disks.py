@@ -8,6 +8,7 @@ from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.nodes.shard_state import shard_field
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.storage.data_files import change_byte, find_in_journal, incompressible, journal_files
 from testbed.storage.fsync_faults import give_fault
 from testbed.storage.small_disks import SMALL, fill, free, restart_without_room, segments_of, server_on, small_disks
@@ -21,8 +22,7 @@ def test_a_new_leader_serves_reads_although_the_logs_differ(context):
         lagging, lost, survivor = cluster.nodes
         cluster.insist(lost, "MSET", "key", "old", "weak", "old")
         eventually(lagging, "CONSISTENCY LOCAL GET key", b"old")
-        for node in cluster.nodes:
-            wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+        wait_for_version(cluster)
         restart_without_room(lagging)
         cluster.insist(lost, "SET", "key", "new")
         eventually(survivor, "CONSISTENCY LOCAL GET key", b"new")
@@ -60,8 +60,7 @@ def test_nothing_is_resent_to_a_full_node_and_no_undecided_key_is_served(context
     with small_disks(*cluster.nodes):
         cluster.start()
         full, *others = cluster.nodes
-        for node in cluster.nodes:
-            wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
+        wait_for_version(cluster)
         restart_without_room(full)
         pieces = []
         cluster.network.rewrite = lambda data: pieces.append(b"payload" in data) or data

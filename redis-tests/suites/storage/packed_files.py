@@ -3,12 +3,10 @@
 import contextlib
 import os
 import pathlib
-import re
 
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.harness import wait_for
 from testbed.marks import quick
-from testbed.releases.released_server import SEVENTH, needs_release, released_server
 from testbed.storage.data_files import data_file, incompressible
 from testbed.storage.small_disks import small_disks
 
@@ -19,11 +17,10 @@ BATCH = 500
 
 
 @contextlib.contextmanager
-def small_nodes(context, count, megabytes, directives=(), program=None):
+def small_nodes(context, count, megabytes, directives=()):
     context.require_capstan()
     if count == 1:
         server = context.server(directives, start=False)
-        server.program = program or server.program
         with small_disks(server, megabytes=megabytes):
             yield [server.start()]
     else:
@@ -255,28 +252,6 @@ def test_a_large_packed_file_with_the_default_reserve(context):
         delete_keys(server, range(stored))
         expect_writes(server)
         assert server.call("DBSIZE").value > added and "a flush failed" not in server.log()
-
-
-@needs_release(SEVENTH)
-def test_a_directory_that_the_last_release_left_stuck(context):
-    """It recovers by itself, or with the space that the log asks for."""
-    stored = 400_000
-    with small_nodes(context, 1, 320, {"disk-reserve": "16mb"}, released_server(SEVENTH)) as (server,):
-        pack([server], stored, 24)
-        start_all([server])
-        added = write_keys(server, range(stored, 2 * stored))
-        wait_for(lambda: "a flush failed" in server.log(), "the release is stuck", DEADLINE_S)
-        server.kill()
-        server.program = context.server(start=False).program
-        server.start()
-        advice = wait_for(lambda: re.search(r"add (\d+) MiB of disk space", server.log()), "the log advises",
-                          DEADLINE_S)
-        ballast = os.path.dirname(server.directory) + "/ballast"
-        os.truncate(ballast, os.path.getsize(ballast) - int(advice[1]) * MIB)
-        wait_for(lambda: not server.call("SAVE").is_error, "a flush succeeds", DEADLINE_S)
-        assert server.call("DBSIZE").value >= stored + added
-        delete_keys(server, range(stored))
-        expect_writes(server)
 
 
 def test_space_returns_after_most_keys_are_deleted(context):

@@ -14,7 +14,7 @@ from testbed.monitoring.prometheus_rules import promtool
 from testbed.monitoring.surveys import survey
 from testbed.monitoring.traces import collector, span_paths, traceparent
 from testbed.paths import DEPLOY
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 IO_THREADS = 2
 
@@ -76,7 +76,7 @@ def test_counters_and_waits_beside_long_scripts(context):
 
 def test_a_transaction_is_in_doubt_until_its_home_answers(context):
     cluster = context.cluster(directives={**CALM, "stall-timeout": "600000", "shards": 4}, replicas=1)
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     cluster.insist(cluster.nodes[0], "MSET", *[word for key in KEYS for word in (key, "old")])
     shards = {cluster.leader_of(key): shard for shard, key in enumerate(KEYS)}
     home, participant, silent = sorted(shards, key=shards.get)

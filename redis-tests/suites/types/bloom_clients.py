@@ -8,7 +8,7 @@ from testbed.cluster import CALM
 from testbed.harness import Skip
 from testbed.marks import quick
 from testbed.programs import run
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 REDIS_PY = """
 import sys
@@ -39,7 +39,7 @@ shared = {}
 
 def setup(context):
     shared["cluster"] = context.cluster(3, CALM)
-    wait_until_upgraded(shared["cluster"])
+    wait_for_version(shared["cluster"])
 
 
 def run_at_follower(program, *arguments):

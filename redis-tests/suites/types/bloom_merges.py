@@ -7,7 +7,7 @@ from testbed.cluster import CALM, local
 from testbed.datatypes.bloom_filters import chunks_of, has_all, restore_elements, tally
 from testbed.marks import quick
 from testbed.nodes.conflicts import exchange_writes
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 IO_THREADS = 2
 
@@ -19,7 +19,7 @@ shared = {}
 
 def setup(context):
     shared["cluster"] = context.cluster(3, {**CALM, "resolve": "manual* manual"})
-    wait_until_upgraded(shared["cluster"])
+    wait_for_version(shared["cluster"])
 
 
 def synchronize():

@@ -197,16 +197,3 @@ def test_a_cached_hash_is_invalidated_when_a_field_expires(context):
         client.call("CLIENT", "TRACKING", "ON")
         replies = client.pipeline([("HSET", "h", "a", 1), set_fields("h", [1], "PX", 100), ("HGET", "h", 1)])
         assert replies[-1].value == b"1" and client.read().plain() == [b"invalidate", [b"h"]]
-
-
-def test_no_deadlines_while_a_released_standby_link_subscribes(context):
-    context.require_capstan()
-    server = context.server()
-    run_all(server, mixed_hashes())
-    payload = server.call("DUMP", "small").value
-    commands = [set_fields("h", [1], "EX", 100), ("HEXPIRE", "small", 100, "FIELDS", 1, 2),
-                ("HGETEX", "small", "EX", 100, "FIELDS", 1, 2), ("RESTORE", "r", 0, payload)]
-    run_all(server, [("CHANGEFEED", "SUBSCRIBE", "", "standby 1", 60000, 1 << 20, 0)])
-    for command in commands:
-        assert b"until the standby and its link are upgraded" in server.call(*command).raw, command
-    run_all(server, [("CHANGEFEED", "SUBSCRIBE", "", "standby 1", 0, 0, 0), *commands])

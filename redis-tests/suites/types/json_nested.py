@@ -14,7 +14,7 @@ from testbed.marks import quick
 from testbed.migration.export_tools import exporting
 from testbed.nodes.conflicts import conflict_cluster, exchange_writes
 from testbed.nodes.resharding import split
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.storage.data_files import journal_bytes
 
 STALL_TIMEOUT = 0
@@ -107,7 +107,7 @@ def test_weak_writes_outlast_hundreds_of_thousands_of_edits(context):
 def test_edits_count_less_towards_the_limits_of_a_script(context):
     cluster = context.cluster(directives={**CALM, "script-memory-limit": "8mb"})
     leader = cluster.settle()
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     script = "redis.call('JSON.NUMINCRBY', KEYS[1], '$.l[*]', 1) return redis.call('JSON.GET', KEYS[1], 'l[0]')"
     for level in ("STRONG", "LOCAL"):
         for count, reply in ((20_000, b"1"), (100_000, b"exceeded script-memory-limit")):

@@ -18,7 +18,7 @@ from testbed.nodes.conflicts import conflict_cluster, exchange_writes
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import merge_all, split
 from testbed.programs import output
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.storage.data_files import inspect
 
 IO_THREADS = 2
@@ -85,7 +85,7 @@ def test_commands_on_keys(context):
 
 def test_splits_merges_and_a_lost_disk(context):
     cluster = context.cluster(3, CALM)
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     first, second, lost = cluster.nodes
     populate(first)
     split(first, 0, others=[second, lost])

@@ -2,29 +2,28 @@
 
 import functools
 import hashlib
-import json
 import os
 import shutil
-import tarfile
 import tempfile
-import time
-import types
 
+from testbed import released_feeds
 from testbed.backup.backup_tools import address, run_all, succeed
+from testbed.backup.change_feed import lines
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.marks import quick_among
-from testbed.migration.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
+from testbed.migration.export_tools import assert_exported, run_export
 from testbed.nodes.resharding import merge, split
 from testbed.nodes.starts import fails_to_start, flag, wait_for_log
-from testbed.programs import skewed_clock
 from testbed.released_data import (ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations,
                                    describe, describe_users, directives, expect_first_replies, exported_keys, write)
 from testbed.released_replicas import DIRECTIVES, LAYOUTS, shard_files
-from testbed.releases.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
-from testbed.releases.saved_directories import extract, unpack, wait_until_holds
+from testbed.releases.released_server import RELEASES
+from testbed.releases.saved_directories import (extract, saved_list, turn_clocks_back, unexpired_tokens, unpack,
+                                                wait_until_holds)
 from testbed.storage.data_files import incompressible, lmdb_field, maintain
 
+FIRST = RELEASES["0.1"]
 PREFIXES = ("strong:", "local:")
 
 
@@ -40,6 +39,8 @@ def tests(context):
             yield release + "_backup_with_users", functools.partial(users_are_restored, release)
         if os.path.exists(os.path.join(ARCHIVES, release, "export.rdb")):
             yield release + "_export", functools.partial(export_is_finished, release)
+        if os.path.exists(os.path.join(ARCHIVES, release, released_feeds.SCENARIO + ".tar.xz")):
+            yield release + "_change_feed", functools.partial(a_reader_of_the_feed_continues, release)
         if os.path.exists(os.path.join(ARCHIVES, release, "log_history.tar.xz")):
             yield release + "_log_history", functools.partial(a_replica_catches_up_from_the_history, release)
             yield release + "_kept_copy", functools.partial(a_replica_returns_to_its_kept_copy, release)
@@ -48,12 +49,6 @@ def tests(context):
         for scenario in SCENARIOS:
             if context.deep or (scenario == "one_node_killed" and not FIRST.startswith(release)):
                 yield "%s_%s_splits" % (release, scenario), functools.partial(splits_and_merges, release, scenario)
-
-
-def saved_list(release, name, file):
-    """Returns the JSON list in a file of an archive, or an empty list if the release is too old to have that file."""
-    with tarfile.open(os.path.join(ARCHIVES, release, name + ".tar.xz")) as archive:
-        return json.load(archive.extractfile("./" + file)) if "./" + file in archive.getnames() else []
 
 
 def expect_siblings(node, prefixes=("siblings:", "unsettled:")):
@@ -123,20 +118,16 @@ def export_is_finished(release, context):
     assert_exported(source, target)
 
 
-@needs_release(FOURTH, "capstan-admin")
-def test_an_export_continues_through_an_upgrade(context):
-    released = types.SimpleNamespace(program=released_admin(FOURTH))
-    source, target = context.server(program=released_server(FOURTH)), context.reference_server()
-    write(source, "STRONG", [*exported_keys(), ("ACL", "SETUSER", *RELEASED_USERS[0].split())])
-    with exporting(released, source, target):
-        pass
-    assert "+rdb.imports" in run_export(context, source, target, *AS_USERS[:4])["error"]
-    with exporting(context, source, target) as exporter:
-        source.terminate()
-        source.program = context.program
-        source.start().call("SET", "later", 1, "EX", 9000)
-        assert exporter.cut_over()["keys"] == 0
-    assert_exported(source, target)
+def a_reader_of_the_feed_continues(release, context):
+    cluster = context.cluster(directives=directives(released_feeds.SHARDS), start=False)
+    expected = unpack(release, released_feeds.SCENARIO, cluster.nodes)
+    written_s, cursor, unread = saved_list(release, released_feeds.SCENARIO, "feed.json")
+    turn_clocks_back(context, cluster.nodes, written_s)  # the subscription would have expired
+    wait_until_holds(cluster.start().nodes, "LOCAL", expected)
+    cluster.insist(cluster.nodes[0], "SET", "later", "value")
+    printed = released_feeds.changes_by_id(lines(context, cluster.nodes, "--cursor", cursor))
+    assert unread and {name: printed.get(name) for name in unread} == unread
+    assert any(change["key"] == "later" for line in printed.values() for change in line)
 
 
 def unpack_replicas(context, release, scenario):
@@ -194,14 +185,6 @@ def after_changes(context):
     return describe(redis)
 
 
-def unexpired_tokens(context, release, scenario, nodes):
-    """Returns the saved requests with tokens. These expire, so the nodes' clocks go back to just after their time."""
-    written_s, requests = saved_list(release, scenario, "tokens.json") or (0, [])
-    for node in nodes if requests else []:
-        node.environment = skewed_clock(context, int(1000 * (written_s + 10 - time.time())))
-    return requests
-
-
 def opens_and_takes_writes(release, scenario, context):
     context.require_capstan()
     count, shards, _ = SCENARIOS[scenario]
@@ -250,7 +233,6 @@ def a_flush_merges_the_released_file(release, context):
     server = context.server(directives=directives(shards), start=False)
     expected = unpack(release, scenario, [server])
     server.start()
-    wait_for(lambda: lmdb_field(server, "unchecksummed_shards") == 0, "the files have checksums", DEADLINE_S)
     fillers = ["filler:%d" % number for number in range(6000 * shards)]
     for version in range(2):
         value = incompressible(1500, version)

@@ -6,7 +6,7 @@ from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.project.admin_tool import report
-from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.workloads.cluster_load import Book
 
 
@@ -32,13 +32,13 @@ def test_under_load(context):
     restart_all(context, context.cluster(4, {**CALM, "shards": 4}, replicas=3))
 
 
-@needs_release(SECOND)
+@needs_release(LAST_RELEASE)
 def test_during_an_upgrade(context):
     cluster = context.cluster(3, {**CALM, "shards": 2}, start=False)
     for node in cluster.nodes:
-        node.program = released_server(SECOND)
+        node.program = released_server(LAST_RELEASE)
     cluster.start().place_leaders()
-    assert [report(context, cluster.nodes[0], "status", *more)["ok"] for more in ([], ["--strict"])] == [True, False]
+    assert report(context, cluster.nodes[0], "status", "--wait", "60")["ok"]
     restart_all(context, cluster)
 
 

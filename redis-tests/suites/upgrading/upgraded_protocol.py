@@ -1,16 +1,15 @@
-"""A cluster of 0.6 or 0.7 is upgraded under all three levels and transactions, and then uses the newest protocol."""
+"""A cluster of 0.8 is upgraded under all three levels and transactions, and then uses the newest protocol."""
 
 import itertools
 
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, outcome
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
 from testbed.load import Load
-from testbed.monitoring.admin_status import wait_for_versions
 from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.small_logs import Trio
-from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import EIGHTH, SEVENTH, SIXTH, needs_release, released_server
-from testbed.releases.upgrades import expect_quorums, expect_version_of, released_cluster, upgrade
+from testbed.releases.protocol_versions import LAST_RELEASE_VERSION, wait_for_version
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
+from testbed.releases.upgrades import expect_quorums, expect_released_version, released_cluster, upgrade
 from testbed.workloads.bank import Bank, audit, open_accounts
 from testbed.workloads.mixed_load import MixedLoad
 
@@ -46,8 +45,8 @@ class Transactions(Load):
             assert cluster.insist(cluster.nodes[0], "MGET", *keys).plain() in allowed[fate], (keys, fate)
 
 
-def upgrade_under_every_load(context, release, stop):
-    cluster = released_cluster(context, release, 3)
+def upgrade_under_every_load(context, stop):
+    cluster = released_cluster(context, 3)
     nodes = cluster.nodes
     cluster.place_leaders()
     open_accounts(nodes[0])
@@ -63,7 +62,7 @@ def upgrade_under_every_load(context, release, stop):
         for node in context.random.sample(nodes, 3):
             make_progress()
             for each in nodes:
-                expect_version_of(release, cluster, each)
+                expect_released_version(cluster, each)
             upgrade(context, cluster, node, stop)
         wait_for_version(cluster)
         make_progress()
@@ -76,61 +75,29 @@ def upgrade_under_every_load(context, release, stop):
     cluster.wait_converged()
 
 
-@needs_release(SIXTH)
+@needs_release(LAST_RELEASE)
 def test_under_load_with_clean_stops(context):
-    upgrade_under_every_load(context, SIXTH, "terminate")
+    upgrade_under_every_load(context, "terminate")
 
 
-@needs_release(SIXTH)
+@needs_release(LAST_RELEASE)
 def test_under_load_with_kills(context):
-    upgrade_under_every_load(context, SIXTH, "kill")
-
-
-@needs_release(SEVENTH)
-def test_from_0_7_under_load_with_clean_stops(context):
-    upgrade_under_every_load(context, SEVENTH, "terminate")
-
-
-@needs_release(SEVENTH)
-def test_from_0_7_under_load_with_kills(context):
-    upgrade_under_every_load(context, SEVENTH, "kill")
-
-
-@needs_release(EIGHTH)
-def test_from_0_8_under_load_with_clean_stops(context):
-    upgrade_under_every_load(context, EIGHTH, "terminate")
-
-
-@needs_release(EIGHTH)
-def test_from_0_8_under_load_with_kills(context):
-    upgrade_under_every_load(context, EIGHTH, "kill")
+    upgrade_under_every_load(context, "kill")
 
 
 def trio_with_an_old_laggard(context):
     trio = Trio(context)
     for node in trio.cluster.nodes:
-        node.program = released_server(SIXTH)
-    trio.start().write(16)
+        node.program = released_server(LAST_RELEASE)
+    trio.start(LAST_RELEASE_VERSION).write(16)
     for node in (trio.leader, trio.other):
         upgrade(context, trio.cluster, node)
     return trio
 
 
-@needs_release(SIXTH)
-def test_an_old_node_that_lags_gets_a_state_transfer(context):
+@needs_release(LAST_RELEASE)
+def test_an_old_node_that_lags_gets_the_log_history_or_a_state_transfer(context):
     trio = trio_with_an_old_laggard(context)
-    trio.laggard.terminate()
-    trio.write(16)
-    trio.laggard.start()
-    trio.expect_all_keys(transfers=1)
-
-
-@needs_release(SIXTH)
-def test_the_log_history_begins_with_the_last_node(context):
-    """The other two nodes are not restarted after the switch."""
-    trio = trio_with_an_old_laggard(context)
-    upgrade(context, trio.cluster, trio.laggard)
-    wait_for_version(trio.cluster)
     trio.miss(16)
     trio.laggard.start()
     trio.expect_all_keys(transfers=0)
@@ -138,13 +105,3 @@ def test_the_log_history_begins_with_the_last_node(context):
     lose_disk(trio.laggard)
     trio.laggard.start()
     trio.expect_all_keys(transfers=1)
-
-
-@needs_release(SIXTH)
-def test_status_tells_old_and_new_nodes_apart(context):
-    cluster = released_cluster(context, SIXTH, 1)
-    upgrade(context, cluster, cluster.nodes[0])
-    version = info(cluster.nodes[0], "server")["capstan_version"]
-    assert version != "0.6.0"
-    for node in cluster.nodes:
-        wait_for_versions(context, node, version, "0.6.0", "0.6.0")

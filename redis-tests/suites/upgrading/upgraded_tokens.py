@@ -4,8 +4,8 @@ from testbed.clients.http_client import Api
 from testbed.clients.http_tokens import post, statuses
 from testbed.harness import free_port
 from testbed.released_data import expect_first_replies, remember_replies
-from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import FIFTH, PROTOCOL_VERSIONS, SIXTH, needs_release, released_server
+from testbed.releases.protocol_versions import LAST_RELEASE_VERSION, wait_for_version
+from testbed.releases.released_server import LAST_RELEASE, needs_release, released_server
 from testbed.releases.upgrades import upgrade
 
 COUNTS = [["INCR", key] for key in "abc"]
@@ -13,17 +13,17 @@ BODIES = [{"command": COUNTS[0]}, {"commands": COUNTS}, {"commands": COUNTS, "at
           {"commands": COUNTS, "db": 1}]
 
 
-def released_http_cluster(context, release):
+def released_http_cluster(context):
     cluster = context.cluster(directives={"shards": 3}, start=False)
     for node in cluster.nodes:
-        node.program, node.directives["http-port"] = released_server(release), free_port()
-    wait_for_version(cluster.start(), PROTOCOL_VERSIONS[release])
+        node.program, node.directives["http-port"] = released_server(LAST_RELEASE), free_port()
+    wait_for_version(cluster.start(), LAST_RELEASE_VERSION)
     return cluster
 
 
-@needs_release(SIXTH)
+@needs_release(LAST_RELEASE)
 def test_retries_get_their_first_results_at_old_and_new_nodes(context):
-    cluster = released_http_cluster(context, SIXTH)
+    cluster = released_http_cluster(context)
     posted, remembered = [], []
 
     def write_and_repeat():
@@ -46,13 +46,3 @@ def test_retries_get_their_first_results_at_old_and_new_nodes(context):
         upgrade(context, cluster, node)
     wait_for_version(cluster)
     write_and_repeat()
-
-
-@needs_release(FIFTH)
-def test_the_key_is_ignored_beside_a_node_without_tokens(context):
-    cluster = released_http_cluster(context, FIFTH)
-    upgrade(context, cluster, cluster.nodes[0])
-    cluster.place_leaders()
-    for body in BODIES:
-        response = post(Api(cluster.nodes[0]), "key", body)
-        assert set(statuses(response)) == {200} and response.headers["Capstan-Idempotency"] == "ignored", response.body

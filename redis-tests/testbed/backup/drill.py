@@ -21,6 +21,7 @@ from testbed.backup.s3_stand_in import s3_stand_in
 from testbed.cluster import MAYBE_APPLIED, NOT_APPLIED, error_word
 from testbed.harness import Server, info, wait_for
 from testbed.nodes.lost_disks import lose_disk
+from testbed.releases.protocol_versions import NEWEST_VERSION
 from testbed.workloads.ledger import Ledger, State, read_everything
 
 Report = dict[str, Any]
@@ -71,11 +72,11 @@ class Site:
             assert node in self.stopped or node.is_running(), f"a node of {self.name} has died:\n{node.end_of_log()}"
 
     def wait_for_protocol(self) -> None:
-        """The tools refuse a cluster whose nodes have not agreed on a version yet."""
+        """A cluster reaches the newest version once all of its nodes have met. A single node reports none."""
 
         def agreed(node: Server) -> bool:
             with node.connect() as client:
-                return bool(info(client).get("cluster_protocol_version") != "1")
+                return int(info(client).get("cluster_protocol_version", NEWEST_VERSION)) == NEWEST_VERSION
 
         wait_for(lambda: all(map(agreed, self.nodes)), "the nodes agree on a version", PATIENCE_S, 0.05)
 

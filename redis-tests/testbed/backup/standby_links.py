@@ -4,7 +4,7 @@ import copy
 import time
 
 from testbed.backup.backup_tools import Tool, address, attempt, run_all
-from testbed.releases.released_server import SECOND, released_admin
+from testbed.releases.released_server import LAST_RELEASE, released_admin
 
 MARKERS = ["marker:%d" % n for n in range(24)]  # in every pair of a source shard and a target shard
 
@@ -24,8 +24,7 @@ def promote(node):
 def drop_changes(source, target):
     """Causes a gap in every shard: ends the link's subscription, and writes."""
     log = int.from_bytes(run_all(target, [("CHANGEFEED", "STATUS", "")])[0][5:13], "little")
-    for name in ("link %d" % log, "standby %d" % log):  # the second is that of the last release
-        run_all(source, [("CHANGEFEED", "SUBSCRIBE", key, name, 0, 0, 0) for key in MARKERS])
+    run_all(source, [("CHANGEFEED", "SUBSCRIBE", key, "link %d" % log, 0, 0, 0) for key in MARKERS])
     run_all(source, [("SET", key, "gap") for key in MARKERS])
 
 
@@ -41,5 +40,5 @@ def state(role, loader, serial, loading=False):
 
 def with_released_link(context):
     old = copy.copy(context)
-    old.program = released_admin(SECOND)
+    old.program = released_admin(LAST_RELEASE)
     return old

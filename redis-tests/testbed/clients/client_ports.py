@@ -4,6 +4,7 @@ from typing import Any, Optional
 
 from testbed.cluster import CALM, DEADLINE_S, Cluster, Node
 from testbed.harness import Server, free_port, wait_for
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.resp import Connection, Reply
 
 REDIRECT, SENTINEL = "redirect-port", "sentinel-port"
@@ -25,9 +26,9 @@ def wait_for_ports(cluster: Cluster) -> None:
 
     def knows(node: Node) -> bool:
         text = node.call("CLUSTER", "NODES").value
-        upgraded = b"cluster_protocol_version:1" not in node.call("INFO", "cluster").value
-        return upgraded and b"fail" not in text and all(address in text for address in addresses)
+        return b"fail" not in text and all(address in text for address in addresses)
 
+    wait_for_version(cluster)
     wait_for(lambda: all(map(knows, cluster.nodes)), "all ports are announced", DEADLINE_S, 0.05)
 
 

@@ -5,7 +5,7 @@ import time
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
-from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.protocol_versions import wait_for_version
 
 RULES = " ; ".join("%s:* %s" % (policy, policy) for policy in ("max", "min", "union", "concat", "manual"))
 barriers = itertools.count()
@@ -29,7 +29,7 @@ def exchange_writes(cluster, nodes):
 def conflict_cluster(context):
     cluster = context.cluster(directives={**CALM, "resolve": RULES})
     leader = cluster.settle()
-    wait_until_upgraded(cluster)
+    wait_for_version(cluster)
     return cluster, leader, *cluster.others(leader)
 
 

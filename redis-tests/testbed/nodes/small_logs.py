@@ -4,6 +4,7 @@ from pathlib import Path
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.releases.protocol_versions import NEWEST_VERSION, wait_for_version
 from testbed.storage.data_files import incompressible
 from testbed.storage.fsync_faults import give_fault
 
@@ -26,11 +27,10 @@ class Trio:
             node.environment["MEMORY_BYTES"] = str(16 * LOG_BYTES)
         self.keys = 0
 
-    def start(self):
+    def start(self, version=NEWEST_VERSION):
         self.leader = self.cluster.start().settle()
         self.other, self.laggard = self.cluster.others(self.leader)
-        for node in self.cluster.nodes:
-            wait_for(Path(node.directory, "shards", "protocol").exists, "the version is agreed", DEADLINE_S)
+        wait_for_version(self.cluster, version)
         return self
 
     def write(self, megabytes, levels=("STRONG", "LOCAL")):

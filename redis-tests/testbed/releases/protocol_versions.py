@@ -3,12 +3,8 @@
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 
+LAST_RELEASE_VERSION = 8  # a new cluster also starts with it, until all of its nodes have met
 NEWEST_VERSION = 9
-
-
-def wait_until_upgraded(cluster):
-    for node in cluster.nodes:
-        wait_for(lambda: b"cluster_protocol_version:1" not in node.call("INFO").value, "versions agree", DEADLINE_S)
 
 
 def protocol_version(node):

@@ -8,17 +8,17 @@ from testbed.builds import needs_build
 from testbed.harness import Skip
 from testbed.paths import ROOT
 
-FIRST = "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208"
-SECOND = "35fb93537c1e4e36755d7860563c59b085913653"
-THIRD = "45f0768b84920aef52faed7319d391695a03c004"
-FOURTH = "1a1cdbc5e9d4cb422a3868f9e64e2692b5bd8c99"
-FIFTH = "70f106d20e88b8339439434174f8c9ba036d4a42"
-SIXTH = "c0f5534940007d479b5cb223d657d47b0242f3a0"
-SEVENTH = "8b8776b9fb660f5c5e343460598cd720e8463013"
-EIGHTH = "0157a5ffe86c516fafadb8db58fac275a3c4acd4"
-RELEASES = {"0.1": FIRST, "0.2": SECOND, "0.3": THIRD, "0.4": FOURTH, "0.5": FIFTH, "0.6": SIXTH, "0.7": SEVENTH,
-            "0.8": EIGHTH}
-PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4, FIFTH: 5, SIXTH: 6, SEVENTH: 7, EIGHTH: 8}
+RELEASES = {
+    "0.1": "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208",
+    "0.2": "35fb93537c1e4e36755d7860563c59b085913653",
+    "0.3": "45f0768b84920aef52faed7319d391695a03c004",
+    "0.4": "1a1cdbc5e9d4cb422a3868f9e64e2692b5bd8c99",
+    "0.5": "70f106d20e88b8339439434174f8c9ba036d4a42",
+    "0.6": "c0f5534940007d479b5cb223d657d47b0242f3a0",
+    "0.7": "8b8776b9fb660f5c5e343460598cd720e8463013",
+    "0.8": "0157a5ffe86c516fafadb8db58fac275a3c4acd4",
+}
+LAST_RELEASE = RELEASES["0.8"]  # the only one that the tests build
 
 
 def run(*command, **options):

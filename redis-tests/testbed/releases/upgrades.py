@@ -1,10 +1,10 @@
-"""Starts a cluster of an earlier release, and upgrades its nodes."""
+"""Starts a cluster of the last release, and upgrades its nodes."""
 
-from testbed.cluster import local, wait_until_right
-from testbed.releases.protocol_versions import protocol_version, wait_for_version
-from testbed.releases.released_server import FIRST, PROTOCOL_VERSIONS, released_server
+from testbed.cluster import wait_until_right
+from testbed.releases.protocol_versions import LAST_RELEASE_VERSION, protocol_version, wait_for_version
+from testbed.releases.released_server import LAST_RELEASE, released_server
 
-NEEDS_VERSION_2 = [
+QUORUM_COMMANDS = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
     ("CONSISTENCY", "LOCAL", "W", "2", "SET", "quorum", "v"),
@@ -12,14 +12,11 @@ NEEDS_VERSION_2 = [
 ]
 
 
-def released_cluster(context, release, shards):
-    program = released_server(release)
+def released_cluster(context, shards):
     cluster = context.cluster(directives={"shards": shards}, start=False)
     for node in cluster.nodes:
-        node.program = program
-    cluster.start()
-    if release != FIRST:  # which does not report its version
-        wait_for_version(cluster, PROTOCOL_VERSIONS[release])
+        node.program = released_server(LAST_RELEASE)
+    wait_for_version(cluster.start(), LAST_RELEASE_VERSION)
     return cluster
 
 
@@ -30,17 +27,12 @@ def upgrade(context, cluster, node, stop="terminate"):
     cluster.wait_until_serves()
 
 
-def expect_version_of(release, cluster, node):
-    assert protocol_version(node) == PROTOCOL_VERSIONS[release]
-    if release != FIRST:
-        return expect_quorums(cluster, node)
-    for command in NEEDS_VERSION_2:
-        reply = node.call(*command)
-        assert reply.is_error and b"upgrade" in reply.value, "%s answers %s to %s" % (node, reply, command)
-    assert node.call(*local("EXISTS", "quorum")).value == 0
+def expect_released_version(cluster, node):
+    assert protocol_version(node) == LAST_RELEASE_VERSION
+    expect_quorums(cluster, node)
 
 
 def expect_quorums(cluster, node):
-    wait_until_right(lambda: [str(reply) for reply in (node.call(*each) for each in NEEDS_VERSION_2) if reply.is_error],
+    wait_until_right(lambda: [str(reply) for reply in (node.call(*each) for each in QUORUM_COMMANDS) if reply.is_error],
                      "%s reaches its quorums" % node)
-    assert [cluster.insist(node, *command).value for command in NEEDS_VERSION_2] == [b"OK", b"v"] * 2
+    assert [cluster.insist(node, *command).value for command in QUORUM_COMMANDS] == [b"OK", b"v"] * 2

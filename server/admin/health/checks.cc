@@ -574,8 +574,7 @@ constexpr Check kChecks[] = {
     {"secret-rotation-unfinished", kWarning, find_unfinished_rotation,
      "After a reload, a node still accepts the [old cluster "
      "secret](docs/reference/security.md#rotating-the-cluster-secret), or could not read the new one.",
-     "Install the same cluster-secret file on every node, and reload them. Until then, restart only nodes of release "
-     "0.4, which cannot reload it."},
+     "Install the same cluster-secret file on every node, and reload them."},
     {"clock-skew", kWarning, find_clock_skew,
      "The [clocks](docs/reference/recovery.md#a-wrong-clock) of two nodes differ by more than `max-clock-skew`.",
      "Synchronise the clocks: TTLs and last-write-wins depend on them."},

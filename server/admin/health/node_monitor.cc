@@ -17,26 +17,20 @@ namespace capstan::health {
 namespace {
 
 constexpr int64_t kSurveyTimeoutMs = 2000;
-constexpr NodePoll kSurveyPoll{kSurveyMessage, Capability::kSurveys,
-                               [](std::string_view bytes) { return decode_rows(bytes).has_value(); }};
+
+bool is_valid_survey_answer(std::string_view bytes) { return decode_rows(bytes).has_value(); }
+
+constexpr NodePoll kSurveyPoll{kSurveyMessage, is_valid_survey_answer};
+constexpr NodePoll kEvictionPoll{kSurveyMessage, is_valid_survey_answer, Capability::kEvictionSurveys};
 
 void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, const std::function<void(Rows)>& done) {
   collect_from_workers<Rows>(
       caller, [=](Worker& worker, Rows& rows) { rows = report(worker, count); }, done);
 }
 
-bool peers_know(Topic topic, Node& node) {
-  const Capability needed = topic == Topic::kSetup      ? Capability::kSetupSurveys
-                            : topic == Topic::kEviction ? Capability::kEvictionSurveys
-                            : topic == Topic::kTraffic  ? Capability::kTrafficSamples
-                            : topic == Topic::kClients  ? Capability::kClientSurveys
-                                                        : Capability::kSurveys;
-  return node.peers() != nullptr && supports(node.peers()->compatibility().version(), needed);
-}
-
 Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
   const cluster::MapSnapshot map = node.peers() != nullptr ? node.peers()->membership().agent().map() : nullptr;
-  return {merge_setup(rows, map), std::move(missing), node_versions(rows, node)};
+  return {merge_setup(rows, map), std::move(missing), node_versions(rows)};
 }
 
 // `maxmemory` is 0 if the node evicts nothing.
@@ -142,8 +136,8 @@ void NodeMonitor::survey(const Question& question, const Done& done) {
   const auto finish = [this, question, done](const NodePoll::Answers& answers) {
     answer(question, [this, question, done, answers](Rows own) { done(merge(question, std::move(own), answers)); });
   };
-  if (!peers_know(question.topic, worker_.node())) return finish({});
-  kSurveyPoll.ask(worker_, to_bytes(question), kSurveyTimeoutMs, finish);
+  const NodePoll& poll = question.topic == Topic::kEviction ? kEvictionPoll : kSurveyPoll;
+  poll.ask(worker_, to_bytes(question), kSurveyTimeoutMs, finish);
 }
 
 // All nodes work on the answer at the same time, which may take `limit` seconds.
@@ -164,7 +158,6 @@ void NodeMonitor::survey_at_once(const Question& question, const Done& done) {
     parts->others = answers;
     finish_if_complete();
   };
-  if (!peers_know(question.topic, worker_.node())) return take_others({});
   kSurveyPoll.ask(worker_, to_bytes(question), int64_t{1000} * question.limit + kSurveyTimeoutMs, take_others);
 }
 
@@ -175,8 +168,7 @@ Survey NodeMonitor::merge(const Question& question, Rows rows, const NodePoll::A
     for (const cluster::Node& node : nodes->all) {
       if (node.removed || node.name == nodes->me || answers.contains(node.name)) continue;
       missing.push_back(node.name);
-      if (question.topic == Topic::kProblems && kSurveyPoll.can_ask(worker_))
-        rows.push_back(silent_node_problem(node.name).set("node", nodes->me));
+      if (question.topic == Topic::kProblems) rows.push_back(silent_node_problem(node.name).set("node", nodes->me));
     }
   }
   switch (question.topic) {

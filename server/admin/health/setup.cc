@@ -12,7 +12,6 @@
 #include "server/admin/health/facts.h"
 #include "server/admin/health/problems.h"
 #include "server/config/cluster_port.h"
-#include "server/node/node.h"
 #include "server/process/platform.h"
 
 namespace capstan::health {
@@ -212,19 +211,10 @@ Rows merge_setup(const Rows& reported, const cluster::MapSnapshot& map) {
   return entries;
 }
 
-// No other node is asked until the cluster uses protocol 4.
-std::map<std::string, std::string> node_versions(const Rows& reported, Node& node) {
-  constexpr ProtocolVersion kLastNamedAfterProtocol = 4;  // release 0.N introduced protocol N
+std::map<std::string, std::string> node_versions(const Rows& reported) {
   std::map<std::string, std::string> versions;
   for (const Row& row : reported) {
     if (!row.text("version").empty()) versions[row.text("node")] = row.text("version");
-  }
-  if (node.peers() == nullptr) return versions;
-  const PeerStates& peers = node.peer_states();
-  for (unsigned peer = 0; peer < peers.names().size(); ++peer) {
-    const ProtocolVersion protocol = node.peers()->compatibility().supported_by(peer);
-    if (peers.connected(peer) && protocol != 0 && protocol <= kLastNamedAfterProtocol)
-      versions.emplace(peers.names()[peer], absl::StrCat("0.", protocol));
   }
   return versions;
 }

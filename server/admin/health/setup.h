@@ -9,10 +9,6 @@
 #include "server/admin/health/checks.h"
 #include "server/admin/health/rows.h"
 
-namespace capstan {
-class Node;
-}
-
 namespace capstan::health {
 
 // For the manual.
@@ -23,7 +19,7 @@ Rows setup_rows(const Facts& facts);
 
 // These take the setup_rows() of all nodes, each with the further field "node". `map` is nullptr on a single node.
 Rows merge_setup(const Rows& reported, const cluster::MapSnapshot& map);
-// By node. Leaves out the nodes that are not connected. On worker 0.
-std::map<std::string, std::string> node_versions(const Rows& reported, Node& node);
+// By node. Leaves out the nodes that have not answered.
+std::map<std::string, std::string> node_versions(const Rows& reported);
 
 }  // namespace capstan::health

@@ -196,13 +196,7 @@ bool PipelineDriver::send_errors_before(const RequestStep& write) {
 
 // ---- runs
 
-// On one shard, only publications make requests wait for a commit.
-bool PipelineDriver::forms_runs() const {
-  ClientHost& host = session_.host;
-  const bool needs_open_runs = host.slot_table().size() == 1 || session_.has(kTracking);
-  return supports(host.turn().protocol_version(), needs_open_runs ? Capability::kOpenRuns : Capability::kRuns) &&
-         (host.flags() & (kSlotsClosed | kPausedWrites)) == 0;
-}
+bool PipelineDriver::forms_runs() const { return (session_.host.flags() & (kSlotsClosed | kPausedWrites)) == 0; }
 
 size_t PipelineDriver::count_fitting(std::span<Request* const> requests, size_t max_commands) const {
   const size_t bytes = std::min(ReplyWindow::kBurstBytes + run_pace_.bytes_per_period(), kMaxBatchReplyBytes);

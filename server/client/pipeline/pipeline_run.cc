@@ -9,6 +9,7 @@
 #include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/coordinator.h"
 #include "server/execution/transactions/transaction_queue.h"
+#include "server/table/command_info.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -21,13 +22,12 @@ void finish_request(ClientHost& host, Task& task, std::string_view reply) {
   task.on_done ? task.on_done(host, task, reply) : host.deliver(task.reply_to, reply, 0);
 }
 
-// Before Capability::kOpenRuns, a run takes only commands that need one round.
-bool fits_run(const CommandSpec& spec, Router::Words words, const Router& router, bool is_open) {
+bool fits_run(const CommandSpec& spec, Router::Words words) {
   if ((spec.scope != Scope::kShard && spec.scope != Scope::kSplit) ||
       (spec.flags & (kAdmin | kChangeFeed | kNoMulti)) != 0 ||
       spec.is(kShowsVersion | kResolvesSiblings | kChangesImportMarks) || may_block(spec, words))
     return false;
-  return spec.is(kInvokesScript) || (has_keys(spec) && (is_open || !needs_rounds(spec, words, router)));
+  return spec.is(kInvokesScript) || has_keys(spec);
 }
 
 // DBSIZE, RANDOMKEY and SCAN.
@@ -97,18 +97,15 @@ void fail_request(ClientHost& host, Task& task, std::string_view error) {
 }
 
 bool PipelineRun::takes(const Task& task, ClientHost& host) {
-  const bool is_open = supports(host.turn().protocol_version(), Capability::kOpenRuns);
   const bool is_single = task.as<OwnedArguments>() != nullptr;
-  if (is_single && is_publication(*task.spec)) return is_open;
+  if (is_single && is_publication(*task.spec)) return true;
   const Consistency& options = task.consistency;
-  const bool has_options = !options.is_basic() || options.write.is_set() || options.read.is_set();
-  if (options.level != Level::kStrong || options.importer != 0 || options.trace.sampled || (has_options && !is_open))
-    return false;
+  if (options.level != Level::kStrong || options.importer != 0 || options.trace.sampled) return false;
   // A scan takes no locks, so it cannot be a part of a request that is atomic.
-  if (is_single && is_quick_scan(*task.spec)) return is_open && !task.confined && !task.consistency.id;
+  if (is_single && is_quick_scan(*task.spec)) return !task.confined && !task.consistency.id;
   bool all = true;
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
-    all &= is_publication(spec) ? is_open : fits_run(spec, words, host.router(), is_open);
+    all &= is_publication(spec) || fits_run(spec, words);
     // At the run's home, a script could use other shards.
     all &= !task.confined || !spec.is(kInvokesScript) || script_stays_in_one_shard(task, spec, words, host.router());
   });

@@ -59,10 +59,9 @@ inline bool lets_others_pass_exec(const Session& session) {
       !session.watched.empty() || !std::ranges::all_of(session.queue, is_plain))
     return false;
   // A cluster makes the messages a part of the transaction's record, if there is one.
-  return !publishes ||
-         (session.host.settings().cluster &&
-          supports(session.host.turn().protocol_version(), Capability::kRecordedPublications) &&
-          std::ranges::any_of(session.queue, [](const auto& each) { return (each.spec->flags & kWrite) != 0; }));
+  return !publishes || (session.host.settings().cluster && std::ranges::any_of(session.queue, [](const auto& each) {
+                          return (each.spec->flags & kWrite) != 0;
+                        }));
 }
 
 // `route` is nullptr if the request cannot be routed.

@@ -24,7 +24,7 @@ bool is_in_publisher_window(size_t bytes, const Settings& settings) {
 
 // A connection may always have one such message unconfirmed, so that a flood of large ones does not hold it up.
 constexpr size_t kSmallMessageBytes = 4 << 10;
-// Expiry and nodes of protocol version 2 cannot be slowed. A worker that lags by more than this misses messages.
+// Expiry cannot be slowed. A worker that lags by more than this misses messages.
 constexpr size_t kMaxWorkerBacklogBytes = 64 << 20;
 
 // The message that a publication is to those who listen by name, or by one pattern: written once for each protocol that

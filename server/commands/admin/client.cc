@@ -78,9 +78,6 @@ Outcome no_evict(Call& call) {
 Outcome no_touch(Call& call) {
   const bool on = same_word(call.args[2], "on");
   if (!on && !same_word(call.args[2], "off")) return reply_syntax_error(call);
-  if (on && call.node->peers() != nullptr &&
-      !supports(call.node->peers()->compatibility().version(), Capability::kNewCommands))
-    return reply_error(call, "ERR CLIENT NO-TOUCH is not available until all nodes are upgraded to protocol version 3");
   call.session->no_touch = on;
   return reply_ok(call);
 }

@@ -6,7 +6,6 @@
 #include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/node/node.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan {
@@ -136,8 +135,6 @@ Outcome client_tracking(Call& call) {
     return Outcome::kDone;
   }
   if (call.session->connection.gateway() != nullptr) return reply_error(call, "ERR tracking needs a RESP connection");
-  if (call.node->peers() != nullptr && !supports(call.node->peers()->compatibility().version(), Capability::kTracking))
-    return reply_error(call, "ERR CLIENT TRACKING is not available until all nodes are upgraded to protocol version 2");
   return enable_tracking(call, request);
 }
 

@@ -10,8 +10,6 @@
 #include "server/client/dispatcher.h"
 #include "server/client/finishing_transaction.h"
 #include "server/execution/executor.h"
-#include "server/node/node.h"
-#include "server/node/worker/worker.h"
 #include "server/traffic/traffic_sampler.h"
 
 namespace capstan {
@@ -140,8 +138,6 @@ bool records_all_publications(const Session& session, const std::vector<Transact
 // Returns the position before which publications become part of the record. At least those do that must precede the
 // notifications and script messages of later commands.
 size_t end_of_recorded_publications(const Session& session, const std::vector<TransactionCommand>& queue) {
-  const Peers* const peers = worker_of(session).node().peers();
-  if (peers != nullptr && !supports(peers->compatibility().version(), Capability::kRecordedPublications)) return 0;
   if (records_all_publications(session, queue)) return queue.size();
   const bool notifies = session.host.pubsub().wanted_event_classes() != 0;
   const auto last = std::find_if(queue.rbegin(), queue.rend(), [notifies](const TransactionCommand& command) {
@@ -296,8 +292,7 @@ Outcome watch(Call& call) {
   ClientHost& host = session.host;
   if (session.has(kInMulti)) return reply_error(call, "ERR WATCH inside MULTI is not allowed");
   const std::optional<ShardId> shard = call.router->only_shard(*call.spec, call.args);
-  const bool confined = host.turn().reach(session.effective.level, session.is_confined()) == Router::Reach::kOneShard;
-  if (!shard) return confined ? reply_error(call, kCrossSlotError) : watch_in_several_shards(call);
+  if (!shard) return session.is_confined() ? reply_error(call, kCrossSlotError) : watch_in_several_shards(call);
   std::unique_ptr<Task> task = task_for(call, *shard, DigestRequest());
   for (size_t i = 1; i < call.args.size(); ++i) {
     task->as<DigestRequest>()->keys.push_back({session.database, std::string(call.args[i]), 0});

@@ -105,12 +105,10 @@ void batch_call(uint64_t id, const PlainCall& call, MessageBuffer& out) {
   fields.move_to(item);
 }
 
-bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_options) {
-  const bool has_options = needs_batch_options(task);
-  if (task.as<OwnedArguments>() == nullptr || !fits_in_batch(*task.spec, task.words()) || needs_own_message(task) ||
-      (has_options && !allows_options)) {
+bool batch_call(uint64_t id, const Task& task, MessageBuffer& out) {
+  if (task.as<OwnedArguments>() == nullptr || !fits_in_batch(*task.spec, task.words()) || needs_own_message(task))
     return false;
-  }
+  const bool has_options = needs_batch_options(task);
   const PlainCall call{task, task.shard, task.consistency, task.ticket, *task.spec, task.words()};
   FieldWriter fields;
   Encoder item = out.add_item(kCallsMessage, task.shard, [&](Encoder& head) {

@@ -1,5 +1,5 @@
-// The binary form of `call` and `answer` (forwarding.h) for small commands, from Capability::kBatches
-// on. A pipeline then takes one message each way. The notation is that of lmdb-store/FORMAT.md:
+// The binary form of `call` and `answer` (forwarding.h) for small commands. A pipeline then takes one message each way.
+// The notation is that of lmdb-store/FORMAT.md:
 //
 //   calls 1 <shard> <head> <item>*
 //     head  u8 level, u8 RESP version, u8 database, u8 no-touch, varint timeout in ms, varint reply limit
@@ -8,14 +8,13 @@
 //     head  clock that the replies may show
 //     item  u64 id, varint weight, bytes reply
 //
-// From Capability::kCallChains on, a batch may have options. Its head then ends with u8 confined, and u8 kind and
-// varint number of W and of R. Its items end with varint chain, u8 whether a clock follows, and the clock `seen`. Their
-// answers have an empty head, and each item ends with its own clock.
+// A batch may have options. Its head then ends with u8 confined, and u8 kind and varint number of W and of R. Its items
+// end with varint chain, u8 whether a clock follows, and the clock `seen`. Their answers have an empty head, and each
+// item ends with its own clock.
 //
-// From Capability::kReceipts on, STRONG calls have tickets. 2 is then added to no-touch, and the reply limit is
-// followed by varint term and u64 caller minus client. An item's client is followed by varint 2 * number + follows
-// calls. From Capability::kDefaultTimeouts on, 4 is added to no-touch for the option `default`. From
-// Capability::kOptionalReads on, 8 is added for the option `optional`.
+// STRONG calls have tickets. 2 is then added to no-touch, and the reply limit is followed by varint term and u64 caller
+// minus client. An item's client is followed by varint 2 * number + follows calls. 4 is added to no-touch for the
+// option `default`. From Capability::kOptionalReads on, 8 is added for the option `optional`.
 //
 // A call of a batch may also get any `answer` message.
 #pragma once
@@ -50,7 +49,7 @@ void batch_answers(uint64_t first_id, const FollowingReplies& replies, uint64_t 
                    MessageBuffer& out);
 
 // Both return false, and write nothing, if the task needs a message of its own.
-bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_options = false);
+bool batch_call(uint64_t id, const Task& task, MessageBuffer& out);
 bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen, MessageBuffer& out);
 
 class CallBatchReader {

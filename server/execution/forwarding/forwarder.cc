@@ -24,13 +24,6 @@ constexpr std::string_view kNoRoomError = "OVERLOADED unread replies of other cl
 // After this time, a weak read is tried at another replica, once.
 constexpr int64_t kFirstReadMs = 1000;
 
-// Returns the lowest protocol version that has all the task's commands. An older node would not answer the call.
-ProtocolVersion needed_protocol(const Task& task) {
-  ProtocolVersion needed = kOldestProtocol;
-  task.for_each_command([&](const CommandSpec& spec, Database, auto) { needed = std::max(needed, spec.protocol); });
-  return needed;
-}
-
 // Whether running the task again has no effect but its reply.
 bool only_reads(const Task& task) {
   return !task.is_internal() && !task.is_run() && !task.pinned && !task.invokes_script() &&
@@ -67,28 +60,17 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
   }
   Shard& shard = shards_[task->shard];
-  const ProtocolVersion version = shard.protocol_version();
-  if (const ProtocolVersion needed = version < kNewestProtocol ? needed_protocol(*task) : version; needed > version) {
-    const std::string_view error =
-        "ERR this command cannot be forwarded until all nodes are upgraded to protocol version ";
-    return replies_.fail(std::move(task), std::string(error) + std::to_string(needed));
-  }
-  if (!supports(version, Capability::kReplyLimits)) task->max_reply_bytes = resp::Writer::kNoLimit;
-  if (!supports(version, Capability::kCallerNames) && task->caller && !task->caller->user) task->caller.reset();
-  if (!supports(version, Capability::kCallerNames) && task->spans) task->tracks_keys = false;
-  task->no_touch &= supports(version, Capability::kNewCommands);
-  task->confined |= !supports(version, Capability::kTransactions);
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
   const uint64_t id = call_id(last_call_);
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   if (task->trace) [[unlikely]] {
     task->consistency.trace = task->trace->enter("forward", SpanKind::kClient).context();
-    task->consistency.trace.sampled = supports(version, Capability::kTracing);
+    task->consistency.trace.sampled = true;
   }
   shard.share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
-  if (task->level() == Level::kStrong && supports(version, Capability::kReceipts)) issue_ticket(*task, shard);
+  if (task->level() == Level::kStrong) issue_ticket(*task, shard);
   sessions_.call_sent(*task, node, id);
-  encode(id, *task, version, host_.peers.buffer_for(node));
+  encode(id, *task, host_.peers.buffer_for(node));
   ++host_.turn.figures()["forwarded_commands"];
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
   const bool may_retry = !std::exchange(task->forwarded, true) && task->level() != Level::kStrong && !task->writes();
@@ -108,7 +90,7 @@ bool Forwarder::can_lead_group(const SentTask& sent) const {
 bool Forwarder::send_in_group(const RequestOrigin& origin, ShardId shard, const BasicConsistency& consistency,
                               const CommandSpec& spec, std::span<const std::string_view> words) {
   const uint64_t last_id = call_id(last_call_);
-  if (calling_worker(last_id + 1) != host_.turn.worker() || spec.protocol > host_.turn.protocol_version()) return false;
+  if (calling_worker(last_id + 1) != host_.turn.worker()) return false;
   auto found = groups_.empty() ? groups_.end() : std::prev(groups_.end());
   if (found == groups_.end() || found->second.end_id() != last_id + 1) {
     const auto first = calls_.find(last_id);
@@ -208,21 +190,18 @@ Result<> Forwarder::on_answered(ShardId shard, std::span<const std::string_view>
 }
 
 // The call's timeout is the time that is left. Short waits are ignored, because a batch has one timeout for all calls.
-void Forwarder::encode(uint64_t id, Task& task, ProtocolVersion version, MessageBuffer& out) {
+void Forwarder::encode(uint64_t id, Task& task, MessageBuffer& out) {
   constexpr int64_t kShortWaitMs = 20;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   const BasicConsistency asked = task.consistency;
   task.deadline.give_grace(now_ms);
   if (timeouts_.stalled_ms(task) > kShortWaitMs)
     task.consistency.timeout_ms = std::min(timeouts_.left_ms(task), asked.timeout_ms);
-  task.consistency.has_default_timeout &= supports(version, Capability::kDefaultTimeouts);
-  if (asked.read_use == ReadUse::kOptional && !supports(version, Capability::kOptionalReads)) {
+  if (asked.read_use == ReadUse::kOptional && !host_.turn.active_protocol().supports(Capability::kOptionalReads)) {
     task.consistency.read = {};
     task.consistency.read_use = ReadUse::kDefault;
   }
-  if (!supports(version, Capability::kBatches) ||
-      !batch_call(id, task, out, supports(version, Capability::kCallChains)))
-    encode_call(id, task, now_ms, out.messages());
+  if (!batch_call(id, task, out)) encode_call(id, task, now_ms, out.messages());
   static_cast<BasicConsistency&>(task.consistency) = asked;
 }
 
@@ -336,12 +315,8 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   if (task.blocking->unblock != Unblock::kNo) send_unblock(node, id, task.blocking->unblock);
 }
 
-// All shards of a worker have the same protocol version.
 void Forwarder::send_unblock(unsigned node, uint64_t id, Unblock how) {
-  const bool understood =
-      how != Unblock::kAbandoned ||
-      (!shards_.empty() && supports((*shards_.begin())->protocol_version(), Capability::kAbandonedWaits));
-  encode_unblock({id, understood ? how : Unblock::kAsTimeout}, host_.peers.to_peer(node));
+  encode_unblock({id, how}, host_.peers.to_peer(node));
 }
 
 bool Forwarder::unblock(const ClientShard& key, Unblock how) {
@@ -376,10 +351,9 @@ void Forwarder::on_announcement(unsigned node, ShardId shard, bool serves) {
   }
 }
 
-// A leader of release 0.4 tells the other replicas only that it shuts down.
+// A leader that had not begun to serve announces no end, but it says that it shuts down.
 bool Forwarder::has_stepped_down(unsigned node, ShardId shard) const {
-  return (stepped_down_.contains({node, shard}) || stopping_.contains(node)) &&
-         !is_mutant(ForwarderMutant::kIgnoresStepDowns);
+  return stepped_down_.contains({node, shard}) || stopping_.contains(node);
 }
 
 // A leader that has stepped down is alive and will answer, however long the election and the next commits take.
@@ -390,18 +364,14 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   const auto at_old_leader = [&](const SentTask& sent) {
     return sent.task->shard == shard && sent.task->level() == Level::kStrong &&
-           (sent.node != leader || (sent.task->ticket.number != 0 && sent.task->ticket.term != shards_.term_of(shard)));
-  };
-  // Without a ticket, only the old leader can tell whether a blocked pop has taken an element.
-  const auto needs_old_leader = [](const SentTask& sent) {
-    return sent.blocked && sent.task->ticket.number == 0 && !sent.task->is_repeatable();
+           (sent.node != leader || sent.task->ticket.term != shards_.term_of(shard));
   };
   lose_calls([&](const SentTask& sent) {
-    return at_old_leader(sent) && after_silence && !has_stepped_down(sent.node, shard) && !needs_old_leader(sent);
+    return at_old_leader(sent) && after_silence && !has_stepped_down(sent.node, shard);
   });
   for (auto& [id, sent] : calls_) {
     if (!at_old_leader(sent) || std::exchange(sent.handed_over, true)) continue;
-    const bool is_patient = has_stepped_down(sent.node, shard) || needs_old_leader(sent);
+    const bool is_patient = has_stepped_down(sent.node, shard);
     if (!is_patient || sent.blocked)
       sent.lost_at_ms = now_ms + (is_patient ? sent.task->consistency.timeout_ms : kLastAnswerMs);
     queues_.expect_answer(ClientShard(*sent.task));

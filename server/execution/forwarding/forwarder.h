@@ -23,7 +23,6 @@ namespace capstan {
 enum class ForwarderMutant : uint8_t {
   kNone,
   kIgnoresChains,
-  kIgnoresStepDowns,
   kRepeatsOvertakenReads,
   kKeepsGroups,
 };
@@ -110,7 +109,7 @@ class Forwarder {
   void issue_ticket(Task& task, const Shard& shard);
   void skip_answered(Task& task) const;
   bool is_overdue(const SentTask& sent) const;
-  void encode(uint64_t id, Task& task, ProtocolVersion version, MessageBuffer& out);
+  void encode(uint64_t id, Task& task, MessageBuffer& out);
   bool has_stepped_down(unsigned node, ShardId shard) const;
   void on_blocked(const Answer& answer, unsigned node);
   void send_unblock(unsigned node, uint64_t id, Unblock how);

@@ -359,8 +359,7 @@ const CommandSpec* find_forwarded_command(std::string_view name, size_t argument
   const CommandSpec* const spec = find_by_full_name(name);
   if (spec == nullptr || !arity_fits(*spec, arguments)) return nullptr;
   const bool publishes = in_transaction && is_publication(*spec);
-  const bool forwardable = !in_transaction && spec->is(kPeersMayForward);
-  return spec->scope != Scope::kConnection || publishes || forwardable ? spec : nullptr;
+  return spec->scope != Scope::kConnection || publishes ? spec : nullptr;
 }
 
 uint64_t forwarded_bytes(const Task& task) {

@@ -33,14 +33,10 @@
 //   answer 1 <id> notrun                                           a lost call had no effect; another answer follows
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
-//                                                                  (abandoned: from Capability::kAbandonedWaits on)
 //
-// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
-// All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
-// `chain`, `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol
-// version 4, and `runid` Capability::kOpenRuns. A run and its answer have the form of EXEC. `ticket`, and the
-// answers `lost` and `notrun`, need Capability::kReceipts. The serial of a token (once.h) is followed by its TTL in ms.
-// `default` says that the client has named no timeout, and needs Capability::kDefaultTimeouts.
+// The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys;
+// 16: its wait was unblocked with an error; 32: it is a run. A run and its answer have the form of EXEC.
+// The serial of a token (once.h) is followed by its TTL in ms. `default` says that the client has named no timeout.
 // `optional` says that a write may go on without its `r`, and needs Capability::kOptionalReads.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`

@@ -323,7 +323,7 @@ BOOST_AUTO_TEST_CASE(a_batch_carries_quorums_clocks_and_scripts) {
   sent.freshness.seen = seen;
   sent.freshness.chain = 3;
   MessageBuffer calls;
-  BOOST_REQUIRE(batch_call(4, sent, calls, true));
+  BOOST_REQUIRE(batch_call(4, sent, calls));
   const std::unique_ptr<Task> task = CallBatchReader(Message(calls.messages()).view()).next();
   resp::OutputBuffer expected;
   resp::OutputBuffer found;
@@ -406,14 +406,10 @@ BOOST_AUTO_TEST_CASE(a_call_with_an_option_is_not_batched) {
                                                 [](Task& task) { task.consistency.after = "token"; },
                                                 [](Task& task) { task.consistency.max_age_ms = 0; },
                                                 [](Task& task) { task.consistency.importer = 1; },
-                                                [](Task& task) { task.consistency.write.kind = Quorum::Kind::kAll; },
-                                                [](Task& task) { task.consistency.read.kind = Quorum::Kind::kAll; },
                                                 [](Task& task) { task.consistency.trace.sampled = true; },
-                                                [](Task& task) { task.freshness.seen.emplace(); },
                                                 [](Task& task) { task.spans = true; },
                                                 [](Task& task) { task.blocking.edit().since_ms = 1; },
                                                 [](Task& task) { task.blocking.edit().probe_waited_ms = 0; },
-                                                [](Task& task) { task.spec = find_by_full_name("eval"); },
                                                 [](Task& task) { task.payload = Transaction(); }};
   MessageBuffer out;
   for (const auto set_option : options) {

@@ -107,8 +107,7 @@ void LostCalls::tick() {
   std::erase_if(indexes_, [oldest_ms](const auto& each) { return each.second.used_ms < oldest_ms; });
   receipts_.forget_idle_callers();
   for (const auto& shard : shards_.observe()) {
-    if (shard->replica().can_propose() && supports(shard->protocol_version(), Capability::kReceipts))
-      report_answered(*shard);
+    if (shard->replica().can_propose()) report_answered(*shard);
   }
 }
 

@@ -37,7 +37,6 @@ bool ShutdownBarrier::has_timed_out() const {
 }
 
 void ShutdownBarrier::ask_all_but(const std::vector<unsigned>& spared, const Shard& shard) {
-  if (!supports(shard.protocol_version(), Capability::kShutdownBarrier)) return;
   for (unsigned node = 0; node < host_.nodes().all.size(); ++node) {
     if (host_.nodes().all[node].name == host_.nodes().me || std::ranges::contains(spared, node)) continue;
     asked_.emplace(node, shard.id());

@@ -1,6 +1,6 @@
 // Delays a shutdown until the other nodes have the answers to all their calls. An unanswered write would end as
 // UNCERTAIN. A replica asks the nodes without one, which forward weak commands. A leader asks every node after its
-// handover. From Capability::kShutdownBarrier on:
+// handover:
 //
 //   barrier 1 <shard> ask
 //   barrier 1 <shard> clear    the sender no longer takes the asker for the leader, and awaits no answer from it

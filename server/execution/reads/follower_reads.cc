@@ -34,9 +34,7 @@ bool FollowerReads::offers_read(Shard& shard, const CommandSpec& spec, const Bas
       consistency.timeout_ms < kMinFollowerTimeoutMs) {
     return false;
   }
-  if (!host_.turn.settings().follower_reads || !can_follow(shard) ||
-      !supports(shard.protocol_version(), Capability::kFollowerReads))
-    return false;
+  if (!host_.turn.settings().follower_reads || !can_follow(shard)) return false;
   FollowedShard& followed = followed_[shard.id()];
   followed.used_ms = host_.turn.monotonic_now_ms();
   if (followed.confirmed.round != 0) return true;
@@ -45,7 +43,7 @@ bool FollowerReads::offers_read(Shard& shard, const CommandSpec& spec, const Bas
 }
 
 void FollowerReads::ask_for_commit(Shard& shard) {
-  if (!can_follow(shard) || !supports(shard.protocol_version(), Capability::kFollowerReads)) return;
+  if (!can_follow(shard)) return;
   FollowedShard& followed = followed_[shard.id()];
   followed.used_ms = host_.turn.monotonic_now_ms();
   if (followed.requests.empty() && followed.used_ms >= followed.retry_ms) followed.wanted = ticket();

@@ -15,7 +15,7 @@ bool meets_max_age(Task& task, Shard& shard) {
   consensus::Time& since = task.freshness.current_since_ns;
   if (since < 0) since = std::max<int64_t>(boot_ns() - task.consistency.max_age_ms * kMillisecond, 0);
   if (!shard.replica().current_since(since)) return false;
-  if (shard.quorums() == nullptr || !supports(shard.protocol_version(), Capability::kQuorums)) return true;
+  if (shard.quorums() == nullptr) return true;
   if (is_mutant(MaxAgeMutant::kAssumesSettlingTime) && since + 1000 * kMillisecond <= boot_ns()) return true;
   return shard.quorums()->coordinator().fresh_since(since / kMillisecond + 1);
 }

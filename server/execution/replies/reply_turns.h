@@ -67,8 +67,6 @@ class ReplyTurns {
 
  private:
   static constexpr unsigned kThisNode = ~0u;
-  // A node of release 0.7 does not report its holders, so no large reply is within its fair part.
-  static constexpr uint64_t kUnknownHolders = 1 << 20;
   static inline const ShareCounters kNothingUnsent;
 
   struct Turn {
@@ -80,7 +78,7 @@ class ReplyTurns {
     ShareTurns<ClientShard> turns;
     // The last report of another node, with the bytes scaled to this node's share.
     uint64_t unsent_bytes = 0;
-    uint64_t holders = kUnknownHolders;
+    uint64_t holders = 0;
     int64_t reported_ms = 0;
   };
 

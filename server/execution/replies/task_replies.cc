@@ -64,9 +64,7 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
     send_commit(node, shards_.peek(task->shard));
   MessageBuffer& out = host_.peers.buffer_for(node);
   if (!batch_answer(*task, reply, weight, shown, out)) encode_answer(*task, reply, weight, shown, out.messages());
-  if (reply.size() < ReplyWindow::kLargeReplyBytes ||
-      !supports(shards_.peek(task->shard).protocol_version(), Capability::kReplyLimits))
-    return;
+  if (reply.size() < ReplyWindow::kLargeReplyBytes) return;
   send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
 }
 
@@ -96,7 +94,7 @@ uint64_t TaskReplies::ask_for_acknowledgement(unsigned node, ShardId shard) {
 }
 
 void TaskReplies::send_commit(unsigned node, Shard& shard) {
-  if (!shard.replica().exists() || !supports(shard.protocol_version(), Capability::kCommitNotices)) return;
+  if (!shard.replica().exists()) return;
   const consensus::Group& group = shard.replica().raft();
   if (group.leads() && std::exchange(sent_commits_[{node, shard.id()}], group.commit()) != group.commit())
     send_fields(&host_.peers.to_peer(node), kCommitMessage, "1", shard.id(), group.term(), group.commit());
@@ -106,10 +104,8 @@ void TaskReplies::send_window_message(unsigned node, ShardId shard, std::string_
   send_fields(&host_.peers.to_peer(node), kWindowMessage, "1", shard, kind, total);
 }
 
-void TaskReplies::send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number,
-                                     Capability needed) {
-  if (supports(host_.turn.protocol_version(), needed) && host_.peers.connected(node) && shards_.accepts(shard))
-    send_window_message(node, shard, kind, number);
+void TaskReplies::send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number) {
+  if (host_.peers.connected(node) && shards_.accepts(shard)) send_window_message(node, shard, kind, number);
 }
 
 Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words,
@@ -137,7 +133,7 @@ void TaskReplies::acknowledge(unsigned node, ShardId shard, uint64_t total) {
 }
 
 void TaskReplies::report_full(unsigned node, ShardId shard) {
-  send_turns_message(node, shard, "holders", turns_.holders(), Capability::kFairParts);
+  send_turns_message(node, shard, "holders", turns_.holders());
   send_turns_message(node, shard, "full", turns_.used_percent());
 }
 

@@ -63,8 +63,7 @@ class TaskReplies {
   Result<> on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words,
                              absl::FunctionRef<void(uint64_t client)> grant_turn);
   // Sends a kWindowMessage.
-  void send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number,
-                          Capability needed = Capability::kReplyTurns);
+  void send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number);
 
  private:
   void acknowledge(unsigned node, ShardId shard, uint64_t total);

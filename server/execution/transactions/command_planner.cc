@@ -93,9 +93,8 @@ Coordinator::Ticket CommandPlanner::call(const PlannedCommand& within, const Com
   return call(router_.shard_of(arguments[0]), with_words(within, spec, words));
 }
 
-const CommandSpec& CommandPlanner::peek_command() const {
-  return supports(protocol_, Capability::kPeekKeys) && !is_mutant(TransactionMutant::kCopyDecidesSiblings) ? kPeekKey
-                                                                                                           : kCopyKey;
+const CommandSpec& CommandPlanner::peek_command() {
+  return is_mutant(TransactionMutant::kCopyDecidesSiblings) ? kCopyKey : kPeekKey;
 }
 
 void CommandPlanner::lock_keys(const PlannedCommand& command) {

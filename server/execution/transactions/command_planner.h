@@ -43,8 +43,8 @@ struct PlannedCommand {
 class CommandPlanner {
  public:
   // The references outlive the object. `random` is for Join::kPick.
-  CommandPlanner(CallRounds& rounds, const Router& router, ShardId home, uint64_t random, ProtocolVersion protocol)
-      : rounds_(rounds), router_(router), home_(home), protocol_(protocol), random_(random) {}
+  CommandPlanner(CallRounds& rounds, const Router& router, ShardId home, uint64_t random)
+      : rounds_(rounds), router_(router), home_(home), random_(random) {}
 
   // Both return false if the transaction has failed.
   // May run rounds. The command's last calls stay unsent, so that commands share a round, and `reply` is set by the
@@ -65,7 +65,7 @@ class CommandPlanner {
   void expect(const Coordinator::Ticket& ticket, std::string& reply) {
     pending_.push_back({{ticket}, nullptr, &reply});
   }
-  const CommandSpec& peek_command() const;
+  static const CommandSpec& peek_command();
 
  private:
   struct Pending {
@@ -94,7 +94,6 @@ class CommandPlanner {
   CallRounds& rounds_;
   const Router& router_;
   const ShardId home_;
-  const ProtocolVersion protocol_;
   uint64_t random_;
   std::vector<Pending> pending_;
 };

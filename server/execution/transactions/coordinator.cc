@@ -66,7 +66,7 @@ BranchRequest& Coordinator::send_to_open_branch(ShardId shard) {
 
 Coordinator::Ticket Coordinator::add_call(ShardId shard, BranchCall call) {
   ShardPart& part = shards_[shard];
-  if (header_.returns_events) part.unsent_ranks.push_back({call.position, ++calls_});
+  if (header_.is_run) part.unsent_ranks.push_back({call.position, ++calls_});
   unsent_bytes_ += sizeof call + call.arguments.unshared_bytes();
   for (const GuestKey& guest : call.guests) unsent_bytes_ += guest.copy.size();
   part.unsent.push_back(std::move(call));
@@ -270,7 +270,7 @@ void Coordinator::on_reply(ShardId shard, BranchReply reply) {
 }
 
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
-  for (size_t i = 0; i < reply.results.size() && header_.returns_events; ++i) {
+  for (size_t i = 0; i < reply.results.size() && header_.is_run; ++i) {
     std::string& events = reply.results[i].events;
     if (!events.empty()) events_.emplace_back(part.ranks[part.results.size() + i], std::move(events));
   }

@@ -122,7 +122,7 @@ class Coordinator {
     uint32_t requests = 0;
     size_t expected_results = 0;
     std::vector<BranchCall> unsent;
-    std::vector<EventRank> unsent_ranks;  // these two only with TransactionHeader::returns_events
+    std::vector<EventRank> unsent_ranks;  // these two only in a run
     std::vector<EventRank> ranks;         // of the current round's calls
     std::vector<CallResult> results;
     Dot position;

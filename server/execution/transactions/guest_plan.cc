@@ -64,7 +64,7 @@ bool GuestPlan::peek(const std::set<std::string>& names) {
   std::vector<Coordinator::Ticket> tickets;
   tickets.reserve(names.size());
   for (const std::string_view name : names)
-    tickets.push_back(planner_.call(command_, planner_.peek_command(), {&name, 1}));
+    tickets.push_back(planner_.call(command_, CommandPlanner::peek_command(), {&name, 1}));
   if (!names.empty() && !flush()) return false;
   auto ticket = tickets.begin();
   for (const std::string& name : names) {

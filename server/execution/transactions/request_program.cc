@@ -20,6 +20,11 @@ bool may_span_with_id(const CommandSpec& spec) {
   return spec.scope != Scope::kEveryShard && !is_mutant(TransactionMutant::kConfinesRetries);
 }
 
+Router::Reach reach_of(Level level, bool confined) {
+  if (confined || is_mutant(RoutingMutant::kConfinesAllRequests)) return Router::Reach::kOneShard;
+  return level == Level::kStrong ? Router::Reach::kStrong : Router::Reach::kWeak;
+}
+
 bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> requests) {
   uint32_t flags = 0;
   for (const auto& request : requests) {
@@ -130,9 +135,7 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
     if (recall.kind == Kind::kNew) recall = {Kind::kRefused, reply.substr(1)};
   }
   if (recall.kind == Kind::kRepeated) request.result = std::move(recall.first);
-  if (request.task->spanning->tentative && is_nothing_found(request.result.reply) &&
-      supports(home_.protocol_version(), Capability::kRepeatedWaits))
-    request.result.reply = kWaitHasEnded;
+  if (request.task->spanning->tentative && is_nothing_found(request.result.reply)) request.result.reply = kWaitHasEnded;
   if (recall.kind == Kind::kRefused) request.result = {.reply = encode_error(recall.error)};
   return recall.kind == Kind::kNew;
 }
@@ -288,17 +291,15 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   reply = out.view();
   collect_events(command.position);
   // An earlier EVAL may have stored the script only in the shard of its keys so far.
-  OpenBranch* const after = host_.enter_home();
-  if (after != nullptr && header_.is_run &&
-      (classify_reply(reply).reason == ErrorClass::Reason::kMissingScript ||
-       !RunLimits::admits(after->evaluation().events())))
+  if (host_.enter_home() != nullptr && header_.is_run &&
+      classify_reply(reply).reason == ErrorClass::Reason::kMissingScript)
     host_.return_run();
   return host_.enter_home() != nullptr;
 }
 
 // Takes the events that a script has caused in the home branch. Call it before any other command may use that branch.
 void RequestProgram::collect_events(uint32_t position) {
-  OpenBranch* const home = header_.returns_events ? host_.enter_home() : nullptr;
+  OpenBranch* const home = header_.is_run ? host_.enter_home() : nullptr;
   if (home != nullptr) host_.add_events(position, take_events(home->evaluation().events()));
 }
 

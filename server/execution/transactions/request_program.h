@@ -40,11 +40,7 @@ class RequestProgram {
  public:
   // The references outlive the object.
   RequestProgram(ProgramHost& host, TurnContext& turn, Shard& home, const TransactionHeader& header)
-      : host_(host),
-        turn_(turn),
-        home_(home),
-        header_(header),
-        planner_(host, router_, home.id(), header.id.number, home.protocol_version()) {}
+      : host_(host), turn_(turn), home_(home), header_(header), planner_(host, router_, home.id(), header.id.number) {}
 
   // Returns false if the transaction has failed. Precondition: several requests may all be batched.
   bool run(std::span<const std::unique_ptr<SpanningRequest>> requests);

@@ -79,8 +79,7 @@ void TransactionAttempt::run_program() {
     TimeWindow window = table.window_of(*branch);
     window.intersect(coordinator_.window());
     if (is_mutant(TransactionMutant::kIgnoresTimeWindows)) window = {};
-    if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows))
-      return commit(*branch, program.refusal());
+    if (!window.empty()) return commit(*branch, program.refusal());
     function_calls_.undo();
     if (!prepare_rerun(window)) return retry();
   }

@@ -171,14 +171,12 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   CHECK(batch.requests.back()->task->is_run() == header.is_run, "runs rule 6: runs merge only with runs");
   header.is_batch = batch.requests.size() > 1 || header.is_run;
   header.no_touch = task.no_touch;
-  header.in_slices = supports(shards_[task.shard].protocol_version(), Capability::kLargeTransactions) &&
-                     batch.requests[0]->disturbances < kMaxDisturbances;
+  header.in_slices = batch.requests[0]->disturbances < kMaxDisturbances;
   if (!header.is_batch || (header.is_run && task.tracks_keys)) {
     header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
     if (host_.turn.settings().cluster)
       header.client_node = task.remote ? host_.nodes().all[task.remote->node].name : host_.nodes().me;
   }
-  header.returns_events = header.is_run && supports(shards_[task.shard].protocol_version(), Capability::kOpenRuns);
   if (header.is_run) header.max_reply_bytes = kMaxBatchReplyBytes;
   if (header.is_batch) return header;
   // Scripts and the plans of writes act on the shards' replies, so a gateway's lower limit must not cut those.

@@ -20,9 +20,9 @@ std::string Announcement::encode() const {
   }
   out.varint(notify_events);
   out.varint(map_epoch);
-  if (!lossy_peers) return bytes;
-  out.varint(lossy_peers->size());
-  for (const std::string& name : *lossy_peers) out.bytes(name);
+  const std::set<std::string> lossy = lossy_peers.value_or(std::set<std::string>());
+  out.varint(lossy.size());
+  for (const std::string& name : lossy) out.bytes(name);
   out.varint(leads_last ? 1 : 0);
   return bytes;
 }
@@ -36,10 +36,8 @@ Announcement Announcement::decode(std::string_view bytes) {
   }
   decoded.notify_events = static_cast<uint32_t>(in.varint());
   decoded.map_epoch = in.varint();
-  if (in.remaining() > 0) {
-    std::set<std::string>& names = decoded.lossy_peers.emplace();
-    for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) names.emplace(in.bytes());
-  }
+  std::set<std::string>& names = decoded.lossy_peers.emplace();
+  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) names.emplace(in.bytes());
   decoded.leads_last = in.remaining() > 0 && in.varint() != 0;
   const auto valid = [](const std::string& text) { return text.empty() || cluster::is_host(text); };
   return in.ok() && valid(decoded.host) && valid(decoded.cluster_host) ? decoded : Announcement();

@@ -21,8 +21,8 @@ struct Announcement {
   std::map<std::string, uint16_t> ports;  // further client ports, by purpose
   uint32_t notify_events = 0;             // notify-keyspace-events
   uint64_t map_epoch = 0;
-  std::optional<std::set<std::string>> lossy_peers = {};  // nullopt: releases up to 0.6 do not measure loss
-  bool leads_last = false;  // by its configuration, or because its clock is wrong. It needs lossy_peers
+  std::optional<std::set<std::string>> lossy_peers = {};  // nullopt: the node has announced nothing yet
+  bool leads_last = false;                                // by its configuration, or because its clock is wrong
 
   std::string encode() const;
   // Malformed bytes give an empty announcement. Trailing fields of a newer release are skipped.

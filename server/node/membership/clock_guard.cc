@@ -30,7 +30,7 @@ int64_t system_clock_origin_ms() {
 
 void ClockGuard::start() {
   if (vote_ || !node_.environment().is_real_machine()) return;
-  if (!supports(node_.peers()->compatibility().version(), Capability::kClockChecks)) return;
+  if (!node_.active_protocol().supports(Capability::kClockChecks)) return;
   vote_.emplace(system_clock_origin_ms(), boot_ms());
   wall_clock_is_unchecked = true;
 }

@@ -208,11 +208,8 @@ Result<> ForcedFailover::check_reports() const {
     }
   }
   for (const std::string& name : survivors_) {
-    if (!reports_.contains(name)) {
-      return force_waits(name,
-                         " to answer. Start it, and upgrade it if it has release 0.6 or older. If it is lost, "
-                         "start this node again without naming it");
-    }
+    if (!reports_.contains(name))
+      return force_waits(name, " to answer. Start it. If it is lost, start this node again without naming it");
     if (reports_.at(name).epoch != agent_.map()->epoch) return force_waits(name, " to have the same cluster map");
     // Two nodes might choose different replicas, and each would delete the other's choice.
     if (reports_.at(name).is_forcing && name < survivors_[0]) return force_waits(name, ", which has the flag too");

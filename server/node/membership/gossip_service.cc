@@ -65,7 +65,7 @@ void GossipService::tick() {
     if (const int64_t measured_us = links_.round_trip_us(peer.name))
       swim_.set_round_trip(peer.name, measured_us / 1000);
   }
-  if (enabled_) swim_.tick(monotonic_ms());
+  swim_.tick(monotonic_ms());
   call_unconnected_peer();
   publish();
 }
@@ -73,13 +73,10 @@ void GossipService::tick() {
 void GossipService::refresh() {
   follow_peers();
   const Settings& settings = node_.worker(0).settings();
-  const ProtocolVersion version = node_.peers()->compatibility().version();
-  const bool was_enabled = std::exchange(enabled_, supports(version, Capability::kGossip));
   // An older leader would keep handing the shard back to this node.
-  const bool leads_last = supports(version, Capability::kLastResorts) &&
+  const bool leads_last = node_.active_protocol().supports(Capability::kLastResorts) &&
                           (settings.leads_last || node_.peers()->clock_guard().clock_is_wrong());
-  const bool changed = swim_.set_metadata(own_metadata(settings, links_, leads_last));
-  if (!changed && enabled_ == was_enabled) return;
+  if (!swim_.set_metadata(own_metadata(settings, links_, leads_last))) return;
   for (const cluster::Node& peer : links_.nodes().all) greet(peer.name);
   publish();
 }
@@ -105,7 +102,7 @@ void GossipService::greet(const std::string& name) {
 }
 
 void GossipService::send(const std::string& to, const cluster::SwimMessage& message) {
-  resp::OutputBuffer* const out = enabled_ && accepted(to) ? links_.begin(to, cluster::Link::Lane::kUrgent) : nullptr;
+  resp::OutputBuffer* const out = accepted(to) ? links_.begin(to, cluster::Link::Lane::kUrgent) : nullptr;
   if (out == nullptr) return;
   const std::string bytes = message.encode();
   MessageWriter writer(*out);
@@ -133,7 +130,6 @@ std::vector<std::string> GossipService::guest_greeting(const std::string& to) {
           links_.nodes().cluster_name};
 }
 
-// Not bound to the protocol version, which a new cluster can negotiate only once its nodes have found each other.
 void GossipService::call_unconnected_peer() {
   const cluster::Nodes& nodes = links_.nodes();
   const auto directory = node_.members().snapshot();

@@ -50,7 +50,6 @@ class GossipService {
   Node& node_;
   cluster::PeerLinks& links_;
   cluster::Swim swim_;
-  bool enabled_ = false;  // the cluster's protocol version has gossip
   GossipTraffic traffic_;
   std::set<std::string> calling_;  // guest calls under way
   uint64_t guest_turn_ = 0;

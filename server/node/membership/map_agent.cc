@@ -58,8 +58,6 @@ Result<> MapAgent::set_layout(ClusterMap& map, const cluster::ShardLayout& layou
                              [this](std::string_view node) { return node == me_ ? disk_ : disk_of(node); });
 }
 
-bool MapAgent::enabled() const { return map_ && supports(shards_[0].protocol_version(), Capability::kClusterMap); }
-
 void MapAgent::tick() {
   if (newest_ != map_ && monotonic_ms() - adopted_ms_ >= kMapRetryMs) adopt_newest();
   const bool leads = leads_with_latest_map();
@@ -69,7 +67,7 @@ void MapAgent::tick() {
     for (const Done& done : requests_.front().waiters) done(*outcome);
     requests_.pop_front();
   }
-  if (!enabled()) return;
+  if (!map_) return;
   if (!shards_[0].replica().can_propose()) transfers_.stop();
   if (leads && written_index_ == 0) advance_map();
   spread_map();
@@ -111,7 +109,7 @@ ClusterMap MapAgent::successor() const {
 // A serving leader has applied all that it inherited, so only its own write can be uncommitted.
 bool MapAgent::leads_with_latest_map() {
   Shard& shard = shards_[0];
-  if (!enabled() || !shard.replica().can_propose()) return false;
+  if (!map_ || !shard.replica().can_propose()) return false;
   const consensus::Term term = shard.replica().raft().term();
   if (term == read_term_ && shard.replica().applied_index() < written_index_) return false;
   if ((term != read_term_ || written_index_ != 0) && shard.keyspace().slots().at(kSystemDatabase, 0).keys > 0) {
@@ -202,15 +200,15 @@ std::optional<Result<>> MapAgent::advance(Request& request) {
     return spread || shuts_down || now_ms >= request.deadline_ms ? std::optional(Result<>()) : std::nullopt;
   }
   if (now_ms >= request.deadline_ms) {
-    if (!enabled())
+    if (!map_)
       return Error{ErrorCode::kInvalid,
-                   "CLUSTERDOWN the cluster map cannot change until all nodes have connected with protocol version 2"};
+                   "CLUSTERDOWN the cluster map cannot change until all initial nodes have connected"};
     return Error{ErrorCode::kIo,
                  request.proposed != 0
                      ? "UNCERTAIN no majority of shard 0 confirmed the change in time: it may still take effect"
                      : "CLUSTERDOWN no leader for shard 0: changing the cluster map needs its majority"};
   }
-  if (!enabled() || (request.proposed > map_->epoch && now_ms < request.retry_ms)) return std::nullopt;
+  if (!map_ || (request.proposed > map_->epoch && now_ms < request.retry_ms)) return std::nullopt;
   const Result<> proposed = propose(request);
   // An earlier proposal for this epoch may still commit.
   if (proposed || request.proposed > map_->epoch) return std::nullopt;
@@ -258,7 +256,7 @@ consensus::PeerId MapAgent::disk_of(std::string_view node) const {
 void MapAgent::peer_connected(const std::string& node) {
   peers_[node] = {.sent_epoch = map_ ? map_->epoch : cluster::kFirstEpoch};
   if (map_ && map_->epoch > cluster::kFirstEpoch) send_map(node, "is", *map_);
-  if (enabled()) spread_status();
+  if (map_) spread_status();
 }
 
 Result<> MapAgent::receive(const std::string& node, std::span<const std::string_view> words) {

@@ -87,7 +87,6 @@ class MapAgent {
     cluster::Epoch committed = 0;  // at or before; 0: not yet
   };
 
-  bool enabled() const;
   const Peer* reporting_peer(std::string_view node) const;
   void adopt_newest();
   cluster::ClusterMap successor() const;

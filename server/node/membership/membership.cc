@@ -191,10 +191,7 @@ std::vector<std::string> Membership::answer_guest(const cluster::Guest& guest,
                                                   std::span<const std::string_view> request) {
   if (request[0] == kSurvivorMessage) return reporter_.answer(request);
   if (request.size() < 4 || request[1] != kMapMessageVersion) return {};
-  if (!agent_.map() || !supports(node_.peers()->compatibility().version(), Capability::kClusterMap))
-    return {
-        "wait",
-        "an initial node of the cluster has never connected, or lacks protocol version 2; see capstan-admin status"};
+  if (!agent_.map()) return {"wait", "an initial node of the cluster has never connected; see capstan-admin status"};
   if (request[2] == "join") return admit(guest, request[3]);
   WordReader in(request.subspan(3));
   const auto known = in.number<cluster::Epoch>();
@@ -238,7 +235,7 @@ void Membership::tick() {
     if (now_ms >= at_ms) links_.remove_peer(name);
   }
   std::erase_if(disconnect_at_ms_, [now_ms](const auto& entry) { return now_ms >= entry.second; });
-  if (!agent_.map() || supports(node_.peers()->compatibility().version(), Capability::kClusterMap)) ask_for_newer_map();
+  ask_for_newer_map();
   if (has_stored_map()) update_own_entry();
   node_.users().tick();
 }

@@ -12,7 +12,6 @@
 namespace capstan {
 namespace {
 
-constexpr std::string_view kDirectoryMessage = "directory";
 constexpr int64_t kHistorySaveIntervalMs = 5000;
 
 }  // namespace
@@ -79,10 +78,8 @@ void PeerGate::on_message(const std::string& name, std::span<const std::string_v
     if (!take_own_message(name, peer, in)) links_->reset(name, "a malformed directory message");
     return;
   }
-  if (peer.stage == Stage::kAwaitsHello) {
-    peer.stage = Stage::kOpen;
-    inner_.up(name);
-  }
+  // Only release 0.1 sends no hello.
+  if (peer.stage == Stage::kAwaitsHello) return node_.peers()->refuse_old_release(name, kFirstProtocol);
   if (peer.stage != Stage::kOpen) return;
   if ((peer.outdated || handover_) && type != kWritersMessage && type != cluster::kVersionMessage) return;
   inner_.message(name, words);

@@ -5,13 +5,13 @@
 //   directory progress <RunProgress>                before other messages, whenever a journal has synced more
 //
 // So a peer knows a node's progress before it gets any vote or acknowledgement that rests on it. An outdated node
-// exchanges only weak writes, and then rejoins (WriteHandover). Protocol version 1 ignores the hello and sends none;
-// such a peer passes unchecked. Belongs to worker 0.
+// exchanges only weak writes, and then rejoins (WriteHandover). Belongs to worker 0.
 #pragma once
 
 #include <map>
 #include <memory>
 #include <string>
+#include <string_view>
 
 #include "cluster/membership/run_history.h"
 #include "cluster/net/links.h"
@@ -22,6 +22,8 @@ class HistoryFile;
 class Node;
 class WordReader;
 class WriteHandover;
+
+inline constexpr std::string_view kDirectoryMessage = "directory";
 
 class PeerGate {
  public:
@@ -42,7 +44,7 @@ class PeerGate {
   enum class Stage : uint8_t { kAwaitsHello, kAwaitsVerdict, kOpen, kRefused };
   struct Peer {
     Stage stage = Stage::kAwaitsHello;
-    uint64_t disk = 0;  // 0: it has sent no hello
+    uint64_t disk = 0;  // 0: unknown
     bool outdated = false;
   };
 

@@ -1,5 +1,5 @@
 // Tells a node that was started with --force-new-cluster (forced_failover.h) what this node holds. It asks by guest
-// calls, because a cluster without a majority cannot agree on a protocol version. Earlier releases close the call.
+// calls, because a cluster without a majority cannot agree on a protocol version.
 //
 //   survivor 1 <cluster id> <epoch>  →  <SurvivorReport>
 //

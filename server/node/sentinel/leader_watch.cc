@@ -84,8 +84,7 @@ Result<> LeaderWatch::fail_over_to(std::string_view node) {
   const Settings& settings = worker_.settings();
   if (node == settings.cluster->me) {
     shards.keep_leadership(kSentinelShard, worker_.monotonic_now_ms() + settings.sentinel.failover_timeout_ms);
-  } else if (supports(shards[kSentinelShard].protocol_version(), Capability::kSentinelRequests) &&
-             send_fields(shards.to_node(node), kFailoverMessage, "1")) {
+  } else if (send_fields(shards.to_node(node), kFailoverMessage, "1")) {
     return {};
   }
   return worker_.transfer(kSentinelShard, node);

@@ -28,9 +28,7 @@ auto oldest_of_host(Questions& questions, std::string_view host) {
 
 void RoleArbiter::choose(const std::string& client_host, const Done& done) {
   PeerRequests& requests = worker_.requests();
-  if (!supports(worker_.node().peers()->compatibility().version(), Capability::kRoleArbitration) ||
-      requests.count(kRoleMessage) >= kMaxRoleQuestions)
-    return done(ReportedRole::kOwn);
+  if (requests.count(kRoleMessage) >= kMaxRoleQuestions) return done(ReportedRole::kOwn);
   const auto report = [done](const PeerRequest& request) {
     done(request.answers.empty() ? ReportedRole::kOwn
                                  : static_cast<ReportedRole>(std::stoi(request.answers.begin()->second)));

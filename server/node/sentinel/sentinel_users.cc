@@ -8,8 +8,9 @@
 namespace capstan {
 namespace {
 
-constexpr NodePoll kSentinelUserPoll{kSentinelUserMessage, Capability::kSentinelUsers,
-                                     [](std::string_view answer) { return answer == "0" || answer == "1"; }};
+constexpr NodePoll kSentinelUserPoll{kSentinelUserMessage,
+                                     [](std::string_view answer) { return answer == "0" || answer == "1"; },
+                                     Capability::kSentinelUsers};
 
 bool uses_own_sentinel_port(Worker& worker, std::string_view host) {
   return worker.host().shared().sentinel_hosts().contains(host);

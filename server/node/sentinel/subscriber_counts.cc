@@ -11,9 +11,8 @@
 namespace capstan {
 namespace {
 
-constexpr NodePoll kSubscribersPoll{kSubscribersMessage, Capability::kSentinelRequests, [](std::string_view bytes) {
-                                      return from_bytes<SubscriberCounts>(bytes).has_value();
-                                    }};
+constexpr NodePoll kSubscribersPoll{
+    kSubscribersMessage, [](std::string_view bytes) { return from_bytes<SubscriberCounts>(bytes).has_value(); }};
 
 SubscriberCounts count_subscribers(const Subscriptions& subscriptions, const SubscriberQuery& query) {
   SubscriberCounts counts;
@@ -81,7 +80,6 @@ void count_node_subscribers(Worker& worker, const SubscriberQuery& query, Subscr
 }
 
 void count_cluster_subscribers(Worker& worker, const SubscriberQuery& query, SubscriberCounts::Done done) {
-  if (!kSubscribersPoll.can_ask(worker)) return count_node_subscribers(worker, query, std::move(done));
   const auto ask_others = [&worker, question = to_bytes(query), report = std::move(done)](const SubscriberCounts& own) {
     const auto add_up = [sum = own, report](const NodePoll::Answers& answers) mutable {
       for (const auto& [node, bytes] : answers) sum.add(from_bytes<SubscriberCounts>(bytes).value());

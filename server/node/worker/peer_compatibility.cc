@@ -13,6 +13,10 @@ namespace {
 
 constexpr std::string_view kProtocolFile = "protocol";
 
+Result<> store_version(const std::string& directory, ProtocolVersion version) {
+  return replace_file(directory, kProtocolFile, std::to_string(version) + "\n");
+}
+
 uint64_t digest_of_policies(const Settings& settings) {
   uint64_t digest = 0;
   for (const ResolveRule& rule : settings.resolutions) {
@@ -34,10 +38,10 @@ std::vector<unsigned> current_members(const cluster::Nodes& nodes) {
 Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& directory) {
   const Result<std::optional<std::string>> text = read_file(directory, kProtocolFile);
   if (!text) return text.error();
-  if (!*text) return kOldestProtocol;
+  if (!*text) return kFirstProtocol;
   const std::string path = directory + "/" + std::string(kProtocolFile);
   const std::optional<int64_t> version = resp::parse_integer((*text)->substr(0, (*text)->find('\n')));
-  if (!version || *version < kOldestProtocol) return Error{ErrorCode::kCorrupt, path + " holds no version number"};
+  if (!version || *version < kFirstProtocol) return Error{ErrorCode::kCorrupt, path + " holds no version number"};
   if (*version > kNewestProtocol) {
     return Error{ErrorCode::kInvalid, path + ": the cluster uses protocol version " + std::to_string(*version) +
                                           ", which needs a newer capstan-server"};
@@ -45,14 +49,21 @@ Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& direc
   return static_cast<ProtocolVersion>(*version);
 }
 
+Result<ProtocolVersion> PeerCompatibility::upgrade_version(const std::string& directory) {
+  const Result<ProtocolVersion> stored = load_version(directory);
+  if (!stored || *stored >= kOldestProtocol) return stored;
+  if (Result<> raised = store_version(directory, kOldestProtocol); !raised) return raised.error();
+  return kOldestProtocol;
+}
+
 PeerCompatibility::PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory,
-                                     ProtocolVersion supported, ProtocolVersion stored)
+                                     ProtocolVersion supported, ActiveProtocol& active)
     : peers_(peers),
       self_(self),
       directory_(std::move(directory)),
       supported_(supported),
-      negotiation_(self, supported, stored),
-      version_(stored),
+      negotiation_(self, supported, active.version()),
+      active_(active),
       peer_policies_(PeerStates::kCapacity),
       policies_differ_(PeerStates::kCapacity) {}
 
@@ -67,17 +78,16 @@ std::string PeerCompatibility::nodes_with_other_policies() const {
 
 std::string PeerCompatibility::announcement() const {
   resp::OutputBuffer out;
-  send_fields(&out, cluster::kVersionMessage, supported_, version());
-  if (supports(version(), Capability::kPolicyDigests)) send_fields(&out, kPoliciesMessage, "1", own_policies_);
-  if (supports(version(), Capability::kFairParts)) send_fields(&out, kRequestLimitMessage, "1", own_request_limit_);
+  send_fields(&out, cluster::kVersionMessage, supported_, active_.version());
+  send_fields(&out, kPoliciesMessage, "1", own_policies_);
+  send_fields(&out, kRequestLimitMessage, "1", own_request_limit_);
   return std::string(out.view());
 }
 
 Result<> PeerCompatibility::receive_version(unsigned node, std::span<const std::string_view> words) {
-  WordReader in(words);
-  const bool stated = in.next() == cluster::kVersionMessage;
-  const ProtocolVersion supported = stated ? in.number<ProtocolVersion>() : kOldestProtocol;
-  const ProtocolVersion active = stated ? in.number<ProtocolVersion>() : kOldestProtocol;
+  WordReader in(words.subspan(1));
+  const auto supported = in.number<ProtocolVersion>();
+  const auto active = in.number<ProtocolVersion>();
   if (!in.ok() || active > supported) return Error{ErrorCode::kInvalid, "a malformed version message"};
   if (negotiation_.receive(node, supported, active)) return {};
   const std::string& outdated = active > supported_ ? peers_.names()[self_] : peers_.names()[node];
@@ -130,10 +140,8 @@ bool PeerCompatibility::refresh(const Settings& settings) {
   negotiation_.set_members(current_members(*settings.cluster));
   // On a full disk the node keeps the old version and tries again at the next call.
   const ProtocolVersion agreed = negotiation_.active();
-  if (agreed == version() || !replace_file(directory_, kProtocolFile, std::to_string(agreed) + "\n")) {
-    return new_policies;
-  }
-  version_.store(agreed, std::memory_order_relaxed);
+  if (agreed == active_.version() || !store_version(directory_, agreed)) return new_policies;
+  active_.set(agreed);
   log_info("cluster: using protocol version " + std::to_string(agreed));
   return true;
 }

@@ -4,7 +4,7 @@
 // Every replica has to apply a write, so the nodes also tell each other how much memory one request may need:
 //   request-limit 1 <bytes>
 //
-// Belongs to worker 0, except for the methods marked for any thread.
+// Belongs to worker 0, except for the method marked for any thread.
 #pragma once
 
 #include <atomic>
@@ -28,30 +28,26 @@ inline constexpr std::string_view kRequestLimitMessage = "request-limit";
 
 class PeerCompatibility {
  public:
-  // Returns the active version that is stored in `directory`, or an error if this server does not support it.
+  // Returns the active version that is stored in `directory`, or an error if it is newer than this server.
   static Result<ProtocolVersion> load_version(const std::string& directory);
-  // `peers` outlives this object. `self` is this node's number.
+  // The same, but first raises a version below kOldestProtocol.
+  static Result<ProtocolVersion> upgrade_version(const std::string& directory);
+  // The references outlive this object. `self` is this node's number, and `active` has the stored version.
   PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory, ProtocolVersion supported,
-                    ProtocolVersion stored);
+                    ActiveProtocol& active);
 
-  // Any thread.
-  ProtocolVersion version() const { return version_.load(std::memory_order_relaxed); }
   // Any thread. The comma-separated names of the connected nodes whose policies differ from this node's.
   std::string nodes_with_other_policies() const;
 
-  // The newest version that the node stated last, or 0.
-  ProtocolVersion supported_by(unsigned node) const { return negotiation_.supported_by(node); }
   // The messages to send first on a link, and again after refresh() returned true.
   std::string announcement() const;
-  // Takes a version message, or the first message of a link. After an error the link must be closed.
+  // After an error the link must be closed.
   Result<> receive_version(unsigned node, std::span<const std::string_view> words);
   Result<> receive_policies(unsigned node, std::span<const std::string_view> words);
   Result<> receive_request_limit(unsigned node, std::span<const std::string_view> words);
   // Among the other nodes that hold replicas; UINT64_MAX if none has stated one.
   uint64_t lowest_request_limit(const cluster::ClusterMap& map) const;
   void peer_lost(unsigned node);
-  // The cluster is known to use at least this version.
-  void require(ProtocolVersion least) { CHECK(negotiation_.receive(self_, supported_, least)); }
   // Stores a newly agreed version and compares the policies. Returns true if announcement() has changed.
   bool refresh(const Settings& settings);
 
@@ -61,7 +57,7 @@ class PeerCompatibility {
   const std::string directory_;
   const ProtocolVersion supported_;
   cluster::VersionNegotiation negotiation_;
-  std::atomic<ProtocolVersion> version_;
+  ActiveProtocol& active_;
   uint64_t own_policies_ = 0;
   uint64_t own_request_limit_ = UINT64_MAX;
   std::map<unsigned, uint64_t> request_limits_;         // by node

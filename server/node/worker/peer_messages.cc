@@ -204,7 +204,7 @@ struct MessageType {
   unsigned traits = 0;
 };
 
-// The frequent ones come first. Receivers always accept a message; senders wait for its Capability.
+// The frequent ones come first. Receivers always accept a message; senders wait for its Capability, if it has one.
 constexpr MessageType kTypes[] = {
     {cluster::kRaftBatchMessage, "1", kFirstWorker, take_raft_batch, kStrict | kFenced},
     {cluster::kRaftMessage, "1", kByShard, take_raft, kStrict | kFenced},

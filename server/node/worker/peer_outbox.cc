@@ -4,15 +4,13 @@
 
 namespace capstan {
 
-void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message,
-                           ProtocolVersion version) {
+void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::Message& message) {
   // Heartbeats and votes must not wait behind entries, which may be large.
   const Lane lane = message.ordered || !message.entries.empty() ? Lane::kOrdered : Lane::kUrgent;
   const std::optional<unsigned> node = peers_.find(to);
   if (!node) return;
   MessageBuffer& out = buffer(*node, lane);
-  if (!supports(version, Capability::kBatches) || !cluster::fits_batch(message))
-    return cluster::encode_message(shard, message, out.outgoing());
+  if (!cluster::fits_batch(message)) return cluster::encode_message(shard, message, out.outgoing());
   cluster::encode_batch_item(shard, message, out.add_item(cluster::kRaftBatchMessage, 0, [](Encoder&) {}));
 }
 

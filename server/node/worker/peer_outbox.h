@@ -28,8 +28,7 @@ class PeerOutbox final : public PeerTransport {
   MessageBuffer& buffer_for(unsigned node) override { return buffer(node, Lane::kOrdered); }
   resp::OutputBuffer& to_peer_urgently(unsigned node) override { return buffer(node, Lane::kUrgent).messages(); }
 
-  void send_raft(std::string_view to, ShardId shard, const consensus::Message& message,
-                 ProtocolVersion version = kOldestProtocol);
+  void send_raft(std::string_view to, ShardId shard, const consensus::Message& message);
   // Asks the leader to hand the shard over to the node `to`. Returns false if the leader is not connected.
   bool request_transfer(std::string_view leader, ShardId shard, std::string_view to);
 

@@ -35,8 +35,6 @@ class PeerStates {
   bool connected(unsigned node) const { return connected_[node].load(std::memory_order_relaxed); }
   // As gossip has declared. The link to a frozen node stays connected.
   bool is_dead(unsigned node) const { return dead_[node].load(std::memory_order_relaxed); }
-  // So much waits for the node that publications, which nobody waits for, might cost it the connection.
-  bool crowded(unsigned node) const { return crowded_[node].load(std::memory_order_relaxed); }
   // By node; never to itself.
   std::vector<bool> connections() const {
     return std::vector<bool>(connected_.data(), connected_.data() + names().size());
@@ -51,14 +49,12 @@ class PeerStates {
   }
   void set_connected(unsigned node, bool on) { connected_[node].store(on, std::memory_order_relaxed); }
   void set_dead(unsigned node, bool on) { dead_[node].store(on, std::memory_order_relaxed); }
-  void set_crowded(unsigned node, bool on) { crowded_[node].store(on, std::memory_order_relaxed); }
 
  private:
   std::vector<std::string> names_{kCapacity};
   std::atomic<size_t> size_ = 0;
   std::array<std::atomic<bool>, kCapacity> connected_{};
   std::array<std::atomic<bool>, kCapacity> dead_{};
-  std::array<std::atomic<bool>, kCapacity> crowded_{};
 };
 
 }  // namespace capstan

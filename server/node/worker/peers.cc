@@ -13,13 +13,14 @@
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/membership/membership.h"
+#include "server/node/membership/release_check.h"
 #include "server/node/node.h"
 #include "server/node/worker/peer_messages.h"
 #include "server/node/worker/publication_relay.h"
-#include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker.h"
 #include "server/process/freeze_detector.h"
 #include "server/process/log.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -83,6 +84,11 @@ void make_room_for(Node& node, const cluster::ArrivingMessage& message) {
 Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
   Result<cluster::LinksOptions> options = links_options(*node.settings());
   if (!options) return options.error();
+  // The data files are migrated by now. This precedes the identity, so that a new directory never looks like an old
+  // one.
+  const Result<ProtocolVersion> version = PeerCompatibility::upgrade_version(directory);
+  if (!version) return version.error();
+  node.active_protocol().set(*version);
   const Result<std::optional<Identity>> stored = load_identity(*node.settings());
   if (!stored) return stored.error();
   Identity identity = stored->value_or(Identity());
@@ -90,23 +96,22 @@ Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nod
     identity.life = with_disk_tag(current_platform().random_word());
     if (Result<> saved = store_identity(*node.settings(), identity); !saved) return saved.error();
   }
-  const Result<ProtocolVersion> version = PeerCompatibility::load_version(directory);
-  if (!version) return version.error();
   return std::unique_ptr<Peers>(
-      new Peers(node, nodes, std::move(*options), std::move(directory), std::move(identity), *version));
+      new Peers(node, nodes, std::move(*options), std::move(directory), std::move(identity), !*stored));
 }
 
 Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
-             cluster::Identity identity, ProtocolVersion version)
+             cluster::Identity identity, bool is_new)
     : node_(node),
       configured_(std::move(nodes)),
       nodes_(configured_),
       states_(node.peer_states()),
+      is_new_(is_new),
       founding_(configured_, std::move(identity)),
       state_(founding_.state()),
       compatibility_(states_, states_.find(nodes_.me).value(), std::move(directory),
-                     node.environment().supported_protocol(), version),
-      version_known_(PeerStates::kCapacity),
+                     node.environment().supported_protocol(), node.active_protocol()),
+      lets_peer_begin_(PeerStates::kCapacity),
       lives_(PeerStates::kCapacity, consensus::kNoPeer),
       reported_(node.settings()->io_threads),
       loops_(make_loop_monitor(*node.settings())),
@@ -130,6 +135,7 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
 Peers::~Peers() = default;
 
 std::vector<std::string> Peers::answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request) {
+  if (request[0] == cluster::kVersionMessage) return answer_version_request(node_.environment().supported_protocol());
   return request[0] == kMapMessage || request[0] == kSurvivorMessage ? membership_->answer_guest(guest, request)
                                                                      : gossip_.answer_guest(guest, request);
 }
@@ -153,11 +159,9 @@ Result<> Peers::start() {
                          (*map && std::any_of((*map)->shards.begin(), (*map)->shards.end(), is_single));
   if (Result<> started = membership_->start(std::move(*map)); !started) return started;
   founds_ = !membership_->has_stored_map();
-  if (!founds_) compatibility_.require(first_version(Capability::kClusterMap));
   compatibility_.refresh(*node_.settings());
   if (node_.environment().is_real_machine()) freezes_ = std::make_unique<FreezeDetector>();
   for (unsigned i = 0; i < node_.workers(); ++i) {
-    node_.worker(i).lifecycle().set_protocol_version(compatibility_.version());
     node_.worker(i).executor().timeouts().watch(computations_);
     if (freezes_) node_.worker(i).clients().departures().watch(*freezes_);
   }
@@ -269,24 +273,13 @@ void Peers::flush(Worker& worker) {
   if (worker.index() == 0) links_->flush();
 }
 
-void Peers::look_at_backlogs() {
-  for (unsigned node = 0; node < states_.names().size(); ++node) {
-    const bool crowded = links_->crowded(states_.names()[node]);
-    if (states_.crowded(node) == crowded) continue;
-    states_.set_crowded(node, crowded);
-    if (!crowded || supports(compatibility_.version(), Capability::kSharedSubscriptions)) continue;
-    log_warning("cluster: " + states_.names()[node] + " does not keep up: until it does, it is sent no publications");
-  }
-}
-
 void Peers::announce_to(const std::string& name) {
   resp::OutputBuffer* const out = links_->begin(name, cluster::Link::Lane::kUrgent);
   if (out != nullptr) out->append(compatibility_.announcement());
 }
 
 void Peers::refresh_compatibility() {
-  links_->set_relaying(node_.worker(0).settings().cluster_relay &&
-                       supports(compatibility_.version(), Capability::kRelays));
+  links_->set_relaying(node_.worker(0).settings().cluster_relay);
   if (!compatibility_.refresh(node_.worker(0).settings())) return;
   for (const std::string& name : states_.names()) {
     if (name != nodes_.me) announce_to(name);
@@ -294,23 +287,23 @@ void Peers::refresh_compatibility() {
   gossip_.refresh();
   clock_guard_.start();
   clock_guard_.tick();
-  node_.worker(0).post_to_all(
-      [version = compatibility_.version()](Worker& worker) { worker.lifecycle().set_protocol_version(version); });
 }
 
-// Once newer messages are in use, the peer gets none until it has stated its version.
 void Peers::on_up(unsigned node) {
-  version_known_[node] = false;
-  announce_to(states_.names()[node]);
-  if (compatibility_.version() == kOldestProtocol) accept_peer(node);
+  if (!lets_peer_begin_[node]) announce_to(states_.names()[node]);
 }
 
-Result<> Peers::take_version(unsigned node, std::span<const std::string_view> words) {
-  if (Result<> compatible = compatibility_.receive_version(node, words); !compatible) return compatible;
-  version_known_[node] = true;
+void Peers::take_version(unsigned node, std::span<const std::string_view> words) {
+  const std::string& name = states_.names()[node];
+  WordReader in(words.subspan(1));
+  if (const auto supported = in.number<ProtocolVersion>(); in.ok() && supported < kOldestProtocol)
+    return refuse_old_release(name, supported);
+  if (const Result<> compatible = compatibility_.receive_version(node, words); !compatible)
+    return links_->reset(name, compatible.error().message);
+  if (lets_peer_begin_[node]) announce_to(name);
+  lets_peer_begin_[node] = false;
   refresh_compatibility();
   if (!states_.connected(node)) accept_peer(node);
-  return {};
 }
 
 // Until the link is shared, other workers lose their messages to the node.
@@ -328,8 +321,13 @@ void Peers::accept_peer(unsigned node) {
   node_.worker(0).post_to_all([node](Worker& worker) { worker.executor().on_peer_connected(node); });
 }
 
+// A peer that refuses this node's version may close the link before it has sent its own. Then it speaks first on the
+// next link, so that both nodes learn the reason. Only the node with the higher name waits, or both might.
 void Peers::on_down(unsigned node) {
-  if (!states_.connected(node)) return;
+  if (!states_.connected(node)) {
+    lets_peer_begin_[node] = !lets_peer_begin_[node] && states_.names()[node] < nodes_.me;
+    return;
+  }
   compatibility_.peer_lost(node);
   states_.set_connected(node, false);
   announce_link(node_, node, false);
@@ -342,15 +340,20 @@ void Peers::on_down(unsigned node) {
   node_.worker(0).post_to_all([node](Worker& worker) { worker.executor().on_peer_lost(node); });
 }
 
+// A peer counts as connected once it has stated its version, which is its first message.
 void Peers::on_message(unsigned node, std::span<const std::string_view> words) {
-  const bool states_version = !words.empty() && words[0] == cluster::kVersionMessage;
-  if (states_version || !version_known_[node]) {
-    if (const Result<> taken = take_version(node, words); !taken)
-      return links_->reset(states_.names()[node], taken.error().message);
-    if (states_version) return;
-  }
+  if (!words.empty() && words[0] == cluster::kVersionMessage) return take_version(node, words);
+  if (!states_.connected(node)) return links_->reset(states_.names()[node], "it has not stated its protocol version");
   if (const Result<> taken = route_peer_message(node_.worker(0), node, words); !taken)
     reject_message(node, taken.error());
+}
+
+void Peers::refuse_old_release(const std::string& name, ProtocolVersion supported) {
+  links_->reset(name, "it runs release 0." + std::to_string(supported) + ", which is too old: upgrade " + name);
+  if (!is_new_) return;
+  Error reason = old_release_error(name, supported);
+  reason.message += ". Empty this node's directory before you start an earlier release on it";
+  node_.exit_with(std::move(reason));
 }
 
 void Peers::reject_message(unsigned node, const Error& error) {

@@ -69,7 +69,6 @@ class Peers {
   const std::string& secret_error() const { return secret_error_; }
   GossipService& gossip() { return gossip_; }
   // A few times per second.
-  void look_at_backlogs();
   void refresh_compatibility();
   cluster::Founding::State state() const { return founding_.state(); }
   // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
@@ -80,6 +79,8 @@ class Peers {
   bool is_fenced(unsigned node);
   // See PeerLinks::take_large_message().
   SharedBytes take_large_message() { return links_->take_large_message(); }
+  // Resets the link. A node that has started empty also exits, because it would never become a member.
+  void refuse_old_release(const std::string& name, ProtocolVersion supported);
   // Resets the link.
   void reject_message(unsigned node, const Error& error);
   Result<> take_founding(unsigned node, std::span<const std::string_view> words);
@@ -88,11 +89,11 @@ class Peers {
 
  private:
   Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
-        cluster::Identity identity, ProtocolVersion version);
+        cluster::Identity identity, bool is_new);
 
   void on_up(unsigned node);
   void announce_to(const std::string& name);
-  Result<> take_version(unsigned node, std::span<const std::string_view> words);
+  void take_version(unsigned node, std::span<const std::string_view> words);
   void accept_peer(unsigned node);
   void on_down(unsigned node);
   void on_message(unsigned node, std::span<const std::string_view> words);
@@ -110,11 +111,12 @@ class Peers {
   const cluster::Nodes configured_;
   cluster::Nodes nodes_;  // as of the cluster map
   PeerStates& states_;
+  const bool is_new_;   // the directory had no identity at the start
   bool founds_ = true;  // false if it started with a stored map
   cluster::Founding founding_;
   cluster::Founding::State state_;  // as it was last acted on
   PeerCompatibility compatibility_;
-  std::vector<bool> version_known_;              // by node, since its link came up
+  std::vector<bool> lets_peer_begin_;            // by node: on the next link, its version message precedes this node's
   std::vector<consensus::PeerId> lives_;         // as the workers were told
   std::vector<std::vector<uint64_t>> reported_;  // by worker and node: the synced position that was sent last
   unsigned admitted_workers_ = 0;

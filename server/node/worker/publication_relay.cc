@@ -97,8 +97,8 @@ Published PublicationRelay::send(std::span<const Publication> publications) {
 
 void PublicationRelay::send_to(unsigned node, std::span<const Publication> publications, Published& sent) {
   Peer& to = peer(node);
-  const bool reachable = to.confirms ? to.window.has_room() : states_.connected(node) && !states_.crowded(node);
-  if (reachable && to.confirms) report_missed(node);
+  const bool reachable = to.confirms && to.window.has_room();
+  if (reachable) report_missed(node);
   const uint64_t before = to.window.sent();
   size_t subscribers = 0;
   for (const Publication& publication : publications) {
@@ -108,9 +108,7 @@ void PublicationRelay::send_to(unsigned node, std::span<const Publication> publi
       to.skipped_ms = now_ms();
       continue;
     }
-    const size_t bytes = write_publication(transport_.to_peer(node), publication);
-    if (!to.confirms) continue;
-    to.window.add_sent(bytes);
+    to.window.add_sent(write_publication(transport_.to_peer(node), publication));
     to.awaited_counts.note_sent();
     subscribers += to.topics.note_sent(publication, to.window.sent(), now_ms());
     if (to.window.sent() - to.requested >= kBytesPerConfirmation) request_confirmation(node);
@@ -170,7 +168,7 @@ PendingDelivery PublicationRelay::announce(std::span<const TopicChange> changes)
 
 // A node without a link needs the topics only to report what they miss.
 void PublicationRelay::announce_topic(std::string_view verb, TopicKind kind, std::string_view name) {
-  for (unsigned node = 0; enabled_ && node < nodes(); ++node) {
+  for (unsigned node = 0; node < nodes(); ++node) {
     if (peer(node).confirms) {
       write_counted(node, {verb, kind_word(kind), name});
     } else {
@@ -204,10 +202,7 @@ void PublicationRelay::link_changed(unsigned node) {
   forget_subscribers(node);
   changed.awaited_counts.link_lost();
   changed.unreported_counts = {};
-  if (states_.connected(node)) {
-    if (enabled_) send_topics(node);
-    return;
-  }
+  if (states_.connected(node)) return send_topics(node);
   changed.confirms = false;
   changed.topics.link_lost(changed.window.confirmed());
   if (changed.window.confirmed() < changed.window.sent()) changed.skipped_ms = now_ms();
@@ -215,12 +210,10 @@ void PublicationRelay::link_changed(unsigned node) {
   changed.window.confirm(changed.window.sent());
 }
 
-void PublicationRelay::flush(ProtocolVersion version) {
-  enabled_ = supports(version, Capability::kSharedSubscriptions);
-  if (!enabled_ || !may_have_work_) return;
+void PublicationRelay::flush() {
+  if (!may_have_work_) return;
   for (unsigned node = 0; node < nodes(); ++node) {
-    if (!states_.connected(node)) continue;
-    if (!peer(node).confirms) send_topics(node);
+    if (!peer(node).confirms) continue;
     if (peer(node).window.has_room()) report_missed(node);
     request_confirmation(node);
   }
@@ -229,7 +222,7 @@ void PublicationRelay::flush(ProtocolVersion version) {
 
 void PublicationRelay::tick() {
   may_have_work_ = true;
-  for (unsigned node = 0; enabled_ && node < nodes(); ++node) {
+  for (unsigned node = 0; node < nodes(); ++node) {
     Peer& each = peer(node);
     each.window.tick();
     if (each.confirms && each.window.has_room()) continue;
@@ -268,7 +261,6 @@ bool PublicationRelay::take_message(unsigned node, WordReader& in) {
   if (verb == "via") return take_via(in);
   if (verb == "begin") {
     peer(node).topics.begin_list();
-    peer(node).unreported_counts.begin();
   } else if (verb == "end") {
     peer(node).topics.end_list();
   } else if (verb == "confirm" || verb == "confirmed") {

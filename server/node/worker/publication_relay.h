@@ -1,7 +1,7 @@
 // Publish/subscribe between nodes. Each node tells the others its topics, and is sent only the publications that match.
 // A sender that could not deliver a publication reports the topic, and the receiver disconnects its subscribers.
 //
-//   publish 1 <sharded: 0 or 1> <channel> <message> [<stream> <position>]     a MessageId, from protocol version 6 on
+//   publish 1 <sharded: 0 or 1> <channel> <message> [<stream> <position>]     a MessageId
 //   pubsub 1 begin                                      first on a link: an `add` for each topic follows,
 //   pubsub 1 end                                        and then this; until then the node is sent everything
 //   pubsub 1 add <kind> <name> [<subscribers>]          again whenever their number changes; the default is 1
@@ -11,8 +11,7 @@
 //   pubsub 1 missed <kind> <name> <age in ms>           of the last publication that was not delivered
 //   pubsub 1 via <from> <to> add|remove|missed …        through the other nodes, while the own link is down
 //
-// Before protocol version 3 there is only `publish`, to every node that keeps up. Releases before 0.9 omit and ignore
-// the numbers of subscribers and receivers. Belongs to worker 0.
+// Release 0.8 omits and ignores the numbers of subscribers and receivers. Belongs to worker 0.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -21,7 +20,6 @@
 #include <deque>
 #include <initializer_list>
 
-#include "base/protocol_version.h"
 #include "base/result.h"
 #include "server/client/pubsub/pubsub.h"
 #include "server/execution/executor_host.h"
@@ -51,7 +49,7 @@ class PublicationRelay final : public RemoteSubscribers {
   // After the node's state in PeerStates has changed, and before the next message from it.
   void link_changed(unsigned node);
   // Before the messages of a loop iteration leave.
-  void flush(ProtocolVersion version);
+  void flush();
   // Ten times a second.
   void tick();
 
@@ -105,7 +103,6 @@ class PublicationRelay final : public RemoteSubscribers {
   ClientHost& host_;
   const PeerStates& states_;
   PeerTransport& transport_;
-  bool enabled_ = false;       // the cluster uses protocol version 3
   bool may_have_work_ = true;  // a Peer was used since the last flush()
   std::deque<Peer> peers_;     // by node
   // Sorted, so that a simulated run sends the same list each time.

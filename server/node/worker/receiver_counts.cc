@@ -30,9 +30,7 @@ void AwaitedCounts::link_lost() {
   sent_ = reported_ = 0;
 }
 
-void UnreportedCounts::add(Published published) {
-  if (is_counting_) unreported_.push_back(std::move(published));
-}
+void UnreportedCounts::add(Published published) { unreported_.push_back(std::move(published)); }
 
 std::string UnreportedCounts::take_report() {
   std::string report;

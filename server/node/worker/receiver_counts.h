@@ -40,13 +40,10 @@ class AwaitedCounts {
 // At the receiver.
 class UnreportedCounts {
  public:
-  // The sender counts the publications after its list of topics has begun.
-  void begin() { is_counting_ = true; }
   void add(Published published);
   std::string take_report();
 
  private:
-  bool is_counting_ = false;
   std::deque<Published> unreported_;
 };
 

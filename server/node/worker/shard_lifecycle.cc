@@ -102,7 +102,7 @@ Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
     return current.error();
   shard.configure_eviction(host_.settings().eviction);
   shard.configure_min_replicas(host_.settings().min_replicas);
-  if (protocol_version_) shard.set_protocol_version(*protocol_version_);
+  shard.set_active_protocol(host_.turn().active_protocol());
   resources_.environment.shard_opened(shard);
   return opened;
 }
@@ -222,12 +222,6 @@ void ShardLifecycle::adopt_settings() {
     shard->configure_min_replicas(host_.settings().min_replicas);
     shard->keyspace().memory().set_limits(options.keyspace.cache_bytes, options.keyspace.dirty_bytes);
   }
-}
-
-void ShardLifecycle::set_protocol_version(ProtocolVersion version) {
-  protocol_version_ = version;
-  host_.turn().set_protocol_version(version);
-  for (const auto& shard : host_.executor().shards()) shard->set_protocol_version(version);
 }
 
 }  // namespace capstan

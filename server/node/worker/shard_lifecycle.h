@@ -49,9 +49,8 @@ class ShardLifecycle {
   // At shutdown. The executor keeps the shards, because other threads may still use their stores.
   void close_all(bool flush);
 
-  // These also hold for shards that open later.
+  // The settings also hold for shards that open later.
   void adopt_settings();
-  void set_protocol_version(ProtocolVersion version);
 
  private:
   Shard::Options options_of(ShardId id) const;
@@ -70,7 +69,6 @@ class ShardLifecycle {
   lmdb_store::Completions& completions_;
   const SendRaft send_raft_;
   lmdb_store::Journal* journal_ = nullptr;  // set by start()
-  std::optional<ProtocolVersion> protocol_version_;
   std::set<ShardId> closing_;
   bool has_work_ = false;
   int64_t retry_at_ms_ = 0;

@@ -15,6 +15,7 @@
 #include "server/client/redirector.h"
 #include "server/execution/executor.h"
 #include "server/node/worker/peer_outbox.h"
+#include "server/shard/commands/record_committer.h"
 #include "server/shard/eviction/memory_budget.h"
 
 namespace capstan {
@@ -144,12 +145,13 @@ struct ClusterWorker : OneWorker {
 }  // namespace
 
 BOOST_FIXTURE_TEST_CASE(a_new_shard_opens_and_serves, OneWorker) {
-  lifecycle.set_protocol_version(first_version(Capability::kQuorums));
+  ActiveProtocol protocol;
+  host.turn().set_active_protocol(protocol);
   adopt(layout_with(70));
   BOOST_TEST(ask("mset a 1 b 2") == "+OK\r\n");
   BOOST_TEST(host.executor().shard(0)->keyspace().slots().keys(0) == 1U);
   BOOST_TEST(host.executor().shard(70)->keyspace().slots().keys(0) == 1U);
-  BOOST_TEST(host.executor().shard(70)->protocol_version() == first_version(Capability::kQuorums));
+  BOOST_TEST(&host.executor().shard(70)->records().evaluation().active_protocol() == &protocol);
   BOOST_TEST(ask("keys *") == "*2\r\n$1\r\nb\r\n$1\r\na\r\n");
   BOOST_TEST(ask("scan 0") == "*2\r\n$1\r\n0\r\n*2\r\n$1\r\nb\r\n$1\r\na\r\n");
   BOOST_TEST(memory->shards() == 2U);

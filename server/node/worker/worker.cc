@@ -51,6 +51,7 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings, const Shar
       publication_relay_(std::make_unique<PublicationRelay>(host_, node.peer_states(), outbox_)),
       leader_watch_(std::make_unique<LeaderWatch>(*this)),
       copy_installer_(std::make_unique<CopyInstaller>()) {
+  host_.turn().set_active_protocol(node.active_protocol());
   if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(*publication_relay_);
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
@@ -162,7 +163,6 @@ void Worker::tick() {
       node_.peers()->gate().tick();
       node_.peers()->clock_guard().tick();
       node_.peers()->gossip().tick();
-      node_.peers()->look_at_backlogs();
       publication_relay_->tick();
       node_.peers()->refresh_compatibility();
       share_request_limit();
@@ -284,7 +284,7 @@ void Worker::on_every_worker(const std::function<void(Worker&)>& fn, const std::
 
 void Worker::send_raft(ShardId shard, const consensus::Message& message) {
   Shard& sender = executor().shards()[shard];
-  outbox_.send_raft(sender.replica().node_of(message.to), shard, message, sender.protocol_version());
+  outbox_.send_raft(sender.replica().node_of(message.to), shard, message);
 }
 
 // Replicas whose disks were lost are replaced by those who lead.
@@ -347,7 +347,7 @@ void Worker::retire_groups(Callback done) {
 }
 
 void Worker::flush_to_peers() {
-  if (index() == 0) publication_relay_->flush(node_.peers()->compatibility().version());
+  if (index() == 0) publication_relay_->flush();
   node_.peers()->flush(*this);
 }
 

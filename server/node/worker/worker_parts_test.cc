@@ -111,7 +111,6 @@ struct TwoHosts {
 struct Relaying : TwoHosts {
   Relaying() {
     shared.set_remote_subscribers(relay);
-    relay.flush(first_version(Capability::kRelays));
     set_link(true);
   }
   void set_link(bool up) {
@@ -129,7 +128,7 @@ struct Relaying : TwoHosts {
     return first.pubsub().publish({&publication, 1}, PubSub::Reach::kCluster).pending;
   }
   std::string sent() {
-    relay.flush(first_version(Capability::kRelays));
+    relay.flush();
     std::string all;
     outbox.flush([&all](unsigned, cluster::Lanes& messages) { all += messages.ordered.tail().view(); });
     return all;
@@ -382,7 +381,7 @@ BOOST_FIXTURE_TEST_CASE(a_publication_from_another_node_is_not_sent_on, Relaying
   BOOST_TEST(sent() == "");
   turn();
   BOOST_TEST(client.received() == bulk_array({"message", "news", "incoming"}));
-  BOOST_TEST(sent() == bulk_array({"pubsub", "1", "confirmed", "7", ""}));
+  BOOST_TEST(sent() == bulk_array({"pubsub", "1", "confirmed", "7", "\x01"}));
 }
 
 BOOST_FIXTURE_TEST_CASE(a_node_gets_everything_until_it_has_listed_its_topics, Relaying) {
@@ -411,18 +410,6 @@ BOOST_FIXTURE_TEST_CASE(a_report_corrects_the_announced_number_of_subscribers, R
   set_link(false);
   BOOST_TEST((lost->done && lost->receivers == 0));
   BOOST_TEST(first.pubsub().count_receivers("news", false) == 0u);
-}
-
-BOOST_FIXTURE_TEST_CASE(older_protocols_skip_disconnected_and_crowded_nodes, TwoHosts) {
-  PublicationRelay relay(first, peers, outbox);
-  const Publication publication{"news", "hello"};
-  peers.set_connected(1, true);
-  peers.set_connected(2, true);
-  peers.set_crowded(2, true);
-  relay.flush(first_version(Capability::kQuorums));
-  BOOST_TEST(!relay.send({&publication, 1}).pending);
-  BOOST_TEST(outbox.to_peer(1).view() == bulk_array({"publish", "1", "0", "news", "hello"}));
-  BOOST_TEST((outbox.to_peer(0).empty() && outbox.to_peer(2).empty()));
 }
 
 BOOST_FIXTURE_TEST_CASE(only_unconfirmed_publications_are_missed_with_a_link, Relaying) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/mutant.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {
@@ -49,7 +50,7 @@ void CatchUp::drive(std::string_view leader, Time now) {
   driven_at_ = now;
   has_fed_ = awaits_source_ = false;
   answer_questions(now);
-  if (!supports(shard_.protocol_version, Capability::kLogHistory)) return;
+  if (is_mutant(CatchUpMutant::kUsesNoHistory)) return;
   report_position(now);
   const consensus::Group& group = shard_.replica.group();
   const bool follows = !group.leads() && !group.rebuilding();

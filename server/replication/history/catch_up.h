@@ -13,6 +13,8 @@
 
 namespace capstan {
 
+enum class CatchUpMutant : uint8_t { kNone, kUsesNoHistory };
+
 class CatchUp {
  public:
   using Time = consensus::Time;

@@ -63,8 +63,7 @@ void LogHistory::close(int64_t deadline_ms) {
 void LogHistory::review() {
   needed_ = transfers_;
   has_absentee_ = false;
-  const bool can_ask = supports(services_.protocol_version, Capability::kLogHistory);
-  for (const std::string& node : can_ask ? services_.others() : std::vector<std::string>()) {
+  for (const std::string& node : services_.others()) {
     Clock position = position_of(node);
     if (!position.covers(files_.lost())) continue;
     has_absentee_ |= services_.to_node(node) == nullptr;

@@ -18,7 +18,6 @@ struct HistoryServices {
   ShardId shard;
   LogId log;
   const uint64_t& log_bytes;
-  const ProtocolVersion& protocol_version;
   lmdb_store::Journal& journal;
   lmdb_store::Keyspace& keyspace;
   Replica& replica;

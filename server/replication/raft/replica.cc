@@ -101,10 +101,9 @@ void Replica::share_disk_state(std::span<consensus::Message> messages, Time now)
   for (consensus::Message& message : messages) {
     if (message.kind != consensus::MessageKind::kAppendReply) continue;
     const lmdb_store::DiskShare& space = services_.journal.space();
-    message.low_disk = space.in_reserve && services_.reports_low_disk();
+    message.low_disk = space.in_reserve;
     message.warming_up = services_.is_warming_up();
-    if (space.free_bytes < space.reserve_bytes && services_.reports_free_disk())
-      message.free_disk = std::max<uint64_t>(space.free_bytes, 1);
+    if (space.free_bytes < space.reserve_bytes) message.free_disk = std::max<uint64_t>(space.free_bytes, 1);
   }
 }
 
@@ -168,7 +167,7 @@ void Replica::consider_leading(Time now) {
   constexpr Time kWithoutLeader = 2000 * consensus::kMillisecond;
   if (group_.leader() != consensus::kNoPeer) led_at_ = now;
   uint64_t enough = 2 * kSpareRoom;
-  if (now - led_at_ > kWithoutLeader) enough = has_vote_file() ? 0 : kSpareRoom / 2;
+  if (now - led_at_ > kWithoutLeader) enough = services_.vote_file ? 0 : kSpareRoom / 2;
   // A replica that could not serve at once, or whose disk hangs or is nearly full, refuses handovers and leaves the
   // first rounds of an election to the others. A leader with a nearly full disk hands over. One with a slow disk does
   // so only if the others' disks are quick.
@@ -242,8 +241,8 @@ void Replica::apply_up_to(Index commit) {
 void Replica::persist(Ready& ready) {
   owes_hard_state_ |= ready.hard_state.has_value();
   if (ready.mark != 0) unsaved_mark_ = ready.mark;
-  if (ready.first_new == 0 && !ready.replaced && !reserve(0, has_vote_file() ? kSpareRoom / 4 : 0, true)) {
-    if (unsaved_mark_ != 0 && has_vote_file() && services_.vote_file->save(group_.hard_state())) {
+  if (ready.first_new == 0 && !ready.replaced && !reserve(0, services_.vote_file ? kSpareRoom / 4 : 0, true)) {
+    if (unsaved_mark_ != 0 && services_.vote_file && services_.vote_file->save(group_.hard_state())) {
       unsynced_.push_back({0, std::exchange(unsaved_mark_, 0)});
     }
     return;
@@ -261,7 +260,7 @@ void Replica::persist(Ready& ready) {
 // Lets a replica that restarts alone apply what it had applied. The entry is written with the turn's batch, before the
 // replies leave, and is synced only along with others: a power loss leaves a lower index, which is just as true.
 bool Replica::journal_commit(Index commit) {
-  if (commit <= journaled_commit_ || group_.rebuilding() || !services_.journals_commit()) return false;
+  if (commit <= journaled_commit_ || group_.rebuilding()) return false;
   Journal& journal = services_.journal;
   const uint64_t needed = journal.promised() + kSpareRoom / 2;
   const bool room = journal.room() >= needed || (!journal.full() && journal.try_reserve(needed));

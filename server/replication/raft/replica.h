@@ -54,18 +54,12 @@ class Replica final : private consensus::Host {
     uint64_t pinned_bytes = UINT64_MAX;
     // Whether that peer, or this replica itself, could serve at once as the leader (consensus::Host).
     std::function<bool(consensus::PeerId)> ready_to_lead = [](consensus::PeerId) { return true; };
-    // Whether the commit index is journaled: kOldestProtocol does not know the entry.
-    std::function<bool()> journals_commit = [] { return true; };
-    // Used only if journals_commit(), for the same reason. Without it, votes wait until the journal has room.
+    // Without it, votes wait until the journal has room.
     std::shared_ptr<VoteFile> vote_file = nullptr;
-    // Whether all nodes understand Message::low_disk.
-    std::function<bool()> reports_low_disk = [] { return true; };
     // The record with which a handover tests the disks (consensus::Host). Empty: it does not test them.
     std::function<std::string(consensus::Index)> probe_record = {};
     // The value of Message::warming_up.
     std::function<bool()> is_warming_up = [] { return false; };
-    // Whether all nodes understand Message::free_disk.
-    std::function<bool()> reports_free_disk = [] { return true; };
     // Whether this replica, if it has just been elected, should hand over (consensus::Host).
     std::function<bool()> should_yield = [] { return false; };
   };
@@ -168,7 +162,6 @@ class Replica final : private consensus::Host {
   // waits: for the disk, if that is needed.
   bool reserve(size_t record_bytes, uint64_t spare, bool waits);
   bool reserve_empty_record() override;
-  bool has_vote_file() const { return services_.vote_file && services_.journals_commit(); }
   void persist(consensus::Ready& ready);
   void share_disk_state(std::span<consensus::Message> messages, consensus::Time now);
   void hold_back_leader(std::span<consensus::Message> messages);

@@ -4,9 +4,8 @@
 // part of one state, the source's at the last piece, and with the last key all of it. The source keeps no more of its
 // log than what it has written since it was last asked, however large the state is and however long that takes.
 //
-// The pieces come as a stream, within a window that follows the link's speed. A repair, or a transfer in a cluster with
-// older nodes, asks for one at a time, and pauses twice as long as it took, up to a second. If the source is lost or
-// has cut its log, the transfer starts over, without the pauses.
+// The pieces come as a stream, within a window that follows the link's speed. A repair asks for one at a time, and
+// pauses twice as long as it took, up to a second. If the source is lost or has cut its log, the transfer starts over.
 //
 // rebuild_source.h is the other side, and rebuild_wire.h has the messages.
 // Both sides belong to the shard's worker.

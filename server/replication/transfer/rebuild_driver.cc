@@ -67,8 +67,7 @@ void RebuildDriver::close() {
   totals_.keys += rebuild_->keys();
   if (finished_) ++totals_.transfers;
   resp::OutputBuffer* const out = services_.to_node(rebuild_->source());
-  if (out != nullptr && (repair_ || supports(services_.protocol_version(), Capability::kLogHistory)))
-    rebuild_->release_source(*out);
+  if (out != nullptr) rebuild_->release_source(*out);
   if (repair_) {
     repair_outcome_ = {finished_ ? "" : "the transfer from " + rebuild_->source() + " was interrupted"};
     repair_outcome_.repaired_keys = rebuild_->changed_keys();
@@ -92,9 +91,7 @@ bool RebuildDriver::send_state(std::string_view node, std::string_view kind, uin
   if (out == nullptr) return false;
   MessageWriter message(*out);
   write_fields(message, kRebuildMessage, kRebuildVersion, shard_, kind, round, static_cast<unsigned>(state),
-               group().commit());
-  if (supports(services_.protocol_version(), Capability::kCopySizes))
-    write_fields(message, services_.old_state->key_bytes());
+               group().commit(), services_.old_state->key_bytes());
   return true;
 }
 
@@ -162,8 +159,7 @@ void RebuildDriver::leave_queue() {
 std::string RebuildDriver::take_turn(Time now) {
   std::string source(is_reachable(services_.leader()) ? services_.leader() : "");
   const bool has_copy = !group().rebuilding() && !services_.keyspace.meta().applied().empty();
-  if (!supports(services_.protocol_version(), Capability::kTransferStreams) || (!has_copy && turns_.is_nearby(source)))
-    return source;
+  if (!has_copy && turns_.is_nearby(source)) return source;
   turns_.ask(now, [&](const std::string& node, uint64_t round) { return send_state(node, "turn", round, now); });
   const SiteTurns::Survey site = turns_.survey(group().commit(), now);
   defers_ = is_reachable(site.ahead);
@@ -225,12 +221,8 @@ void RebuildDriver::start(Time now) {
   if (source.empty()) return;
   rebuild_.emplace(shard_, log_, ++last_id_, source, services_.keyspace, failures_ > 0);
   constexpr uint64_t kMaxWindowBytes = 8 << 20;
-  if (supports(services_.protocol_version(), Capability::kTransferStreams))
-    rebuild_->allow_stream(std::min(services_.history.services().log_bytes / 4, kMaxWindowBytes));
-  if (supports(services_.protocol_version(), Capability::kMerkleRepair) &&
-      !services_.keyspace.slots().merkle_leaves().empty()) {
-    rebuild_->keep_equal_buckets();
-  }
+  rebuild_->allow_stream(std::min(services_.history.services().log_bytes / 4, kMaxWindowBytes));
+  if (!services_.keyspace.slots().merkle_leaves().empty()) rebuild_->keep_equal_buckets();
 }
 
 void RebuildDriver::advance(Time now) {

@@ -9,7 +9,6 @@
 #include <span>
 #include <string_view>
 
-#include "base/protocol_version.h"
 #include "quorum/repair/repair_message.h"
 #include "server/replication/raft/replica.h"
 #include "server/replication/transfer/old_state.h"
@@ -48,7 +47,6 @@ class RebuildDriver {
     std::function<bool()> whole;
     // Makes the keyspace durable together with finished(). False: try again later.
     std::function<bool()> store;
-    std::function<ProtocolVersion()> protocol_version;
     OldState* old_state;
   };
   // Of the transfers to this replica since the process started.

@@ -10,11 +10,11 @@
 // is above it. <retired>: RetiredWriters. <since>: a clock, behind which the records begin: what was asked for; of
 // writers' logs at first what has settled, so that they come whole from there on ("no journal begins above settled").
 // <keys>: per key u8 database, bytes name, u8 (1: further elements of a key that the source began before), bytes state
-// (KeyState). From protocol version 2 on, the last piece may end with the keys that the source has lost to damage: an
-// entry without a name, with the flag 2, whose state is LostKeys.
+// (KeyState). The last piece may end with the keys that the source has lost to damage: an entry without a name, with
+// the flag 2, whose state is LostKeys.
 //
-// A *partial* transfer (protocol version 2) keeps the replica's keys and replaces only some buckets: those in which the
-// source's Merkle tree differs, or those that a repair names. The records keep the other buckets current.
+// A *partial* transfer keeps the replica's keys and replaces only some buckets: those in which the source's Merkle tree
+// differs, or those that a repair names. The records keep the other buckets current.
 //   rebuild 3 <shard> ask-tree <rebuild> <nodes>                the first one fixes the tree; a repair names no nodes
 //   rebuild 3 <shard> tree <rebuild> <clock> <since> <hashes>   the nodes' children in the tree as of <clock>
 //   rebuild 3 <shard> ask-buckets <rebuild> <from> <clock> <buckets> <end>   as ask, for their sort keys below <end>
@@ -22,8 +22,8 @@
 // Each of its pieces with keys ends with the losses in <buckets>. The first part of a large collection has the flag 3,
 // and a u64 digest of the whole key after its state.
 //
-// From protocol version 7 on, a replica can ask for a *stream*. The source then queues its questions, continues each
-// from <next> until that is empty, and takes each <clock> from its own last piece.
+// Except in a repair, a replica asks for a *stream*. The source then queues its questions, continues each from <next>
+// until that is empty, and takes each <clock> from its own last piece.
 //   rebuild 3 <shard> ask-more <rebuild> <pieces> <window>   confirms so many more; <window> bytes may be unconfirmed
 //   rebuild 3 <shard> stream <rebuild> <from> <done> <next> …   a piece; <done>: the millionths of keys before <from>
 #pragma once

@@ -1,8 +1,8 @@
 // Lets the replicas of a shard in one data centre take turns with state transfers. It also finds out which other
 // replicas keep a whole copy meanwhile, there and elsewhere, and how large their data are.
 //
-//   rebuild 3 <shard> turn <round> <state> <commit> [<bytes>]         repeated while the sender needs a transfer
-//   rebuild 3 <shard> turn-reply <round> <state> <commit> [<bytes>]   <bytes> of its keys, from protocol version 8 on
+//   rebuild 3 <shard> turn <round> <state> <commit> <bytes>         repeated while the sender needs a transfer
+//   rebuild 3 <shard> turn-reply <round> <state> <commit> <bytes>   <bytes> of its keys
 //
 // A replica relies only on those that have replied in its round, and so know that it waits. Of two that wait, the one
 // with the lower name goes first. No I/O.

@@ -64,14 +64,10 @@ bool TransferServer::is_answerable(Asker& asker) {
 
 bool TransferServer::can_be_source(std::string_view question_kind) const {
   const lmdb_store::Keyspace& keyspace = shard_.keyspace;
-  // An older node would take lost keys for absent ones.
-  const bool is_readable = supports(shard_.protocol_version, Capability::kMerkleRepair)
-                               ? !keyspace.damage().needs_salvage()
-                               : !keyspace.damage().damaged();
   // Two damaged replicas must not wait for each other.
   const bool is_busy =
       condition_.is_under_repair() && keyspace.damage().damaged() && question_kind == rebuild_wire::kAskTree;
-  return is_readable && !is_busy && condition_.is_whole() && shard_.replica.applied() > 0;
+  return !keyspace.damage().needs_salvage() && !is_busy && condition_.is_whole() && shard_.replica.applied() > 0;
 }
 
 // A stream leaves half of the worker's time to clients, unless it has to catch up with their writes.

@@ -12,7 +12,6 @@ namespace capstan {
 using lmdb_store::Position;
 
 void RecordRelocator::start_if_due(const Clock& settled) {
-  constexpr uint64_t kLargestSingleEntry = uint64_t{512} << 20;
   const RecordLog* oldest = nullptr;
   Position position = UINT64_MAX;
   uint64_t retained = 0;
@@ -23,7 +22,7 @@ void RecordRelocator::start_if_due(const Clock& settled) {
     position = log.pinned_position(settled[id]);
   }
   journal_.update_retained(std::exchange(retained_, retained), retained);
-  if (oldest == nullptr || originals_ != UINT64_MAX || (!pieces_ && retained > kLargestSingleEntry)) return;
+  if (oldest == nullptr || originals_ != UINT64_MAX) return;
   const uint64_t pinned = journal_.bytes_since(position);
   if (pinned <= pinned_bytes_ || pinned - pinned_bytes_ <= 2 * journal_.retained()) return;
   begin(oldest->id(), oldest->first_pinned(settled[oldest->id()]), position);
@@ -71,7 +70,7 @@ bool RecordRelocator::copy_now(LogId id) {
 
 uint64_t RecordRelocator::write_piece() {
   const LogId id = copy_->id();
-  const uint64_t piece_bytes = pieces_ ? std::min(RecordLog::kChunkBytes, pinned_bytes_ / 16 + 1) : UINT64_MAX;
+  const uint64_t piece_bytes = std::min(RecordLog::kChunkBytes, pinned_bytes_ / 16 + 1);
   const auto log = logs_.logs().find(id);
   const uint64_t last = log == logs_.logs().end() ? 0 : log->second.last();
   if (!reserve_writers_entry(journal_, 0)) return 0;

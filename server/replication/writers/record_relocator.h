@@ -19,8 +19,6 @@ class RecordRelocator {
   RecordRelocator(ShardId shard, lmdb_store::Journal& journal, RecordLogs& logs, uint64_t pinned_bytes)
       : shard_(shard), journal_(journal), logs_(logs), pinned_bytes_(pinned_bytes) {}
 
-  // Without pieces a copy is a single entry, which kOldestProtocol can read.
-  void allow_pieces(bool allowed) { pieces_ = allowed; }
   // Begins a copy if a log pins too much. Call it a few times per second.
   void start_if_due(const Clock& settled);
   // Continues the copy, if there is one. Call it once per turn.
@@ -39,7 +37,6 @@ class RecordRelocator {
   lmdb_store::Journal& journal_;
   RecordLogs& logs_;
   const uint64_t pinned_bytes_;
-  bool pieces_ = false;
   std::optional<RecordLog> copy_;
   uint64_t last_seen_ = 0;  // the end of the log at the previous step
   lmdb_store::Position originals_ = UINT64_MAX;

@@ -24,7 +24,6 @@
 #include <vector>
 
 #include "base/ids.h"
-#include "base/protocol_version.h"
 #include "base/random.h"
 #include "base/result.h"
 #include "consensus/configuration.h"
@@ -79,10 +78,6 @@ class WriterLogs final : private HeldRecords {
   // seed: of identities.
   WriterLogs(ShardId shard, Services services, Options options, WriterRecovery recovery, uint64_t seed);
   WriterLogs(const WriterLogs&) = delete;
-
-  void set_protocol_version(ProtocolVersion version) {
-    relocator_.allow_pieces(supports(version, Capability::kJournalEntries));
-  }
 
   // --- what this node writes
   // write() refuses while the unsettled records of all writers take that many bytes of the journal.

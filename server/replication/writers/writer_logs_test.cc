@@ -10,6 +10,7 @@
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/testing/journal_testing.h"
 #include "resp/parser.h"
+#include "server/replication/writers/writer_journal.h"
 
 namespace capstan {
 
@@ -46,7 +47,6 @@ struct Node {
     options.log_bytes = 1 << 16;
     options.pinned_bytes = 10'000;
     logs = std::make_unique<WriterLogs>(kShard, std::move(services), options, std::move(recovery), ++starts);
-    logs->set_protocol_version(version);
     logs->join();
   }
 
@@ -111,7 +111,6 @@ struct Node {
   consensus::Time now = 0;
   uint64_t stamps = 0;
   uint64_t starts = 0;
-  ProtocolVersion version = kOldestProtocol;
 };
 
 void add_record(RecordLogs& logs, const Dot& dot, std::string_view value) {
@@ -192,7 +191,6 @@ BOOST_AUTO_TEST_CASE(unsettled_records_can_always_be_read_back) {
   for (uint64_t seed = 1; seed <= 8; ++seed) {
     Random random(seed);
     Node node;
-    node.version = seed % 4 == 0 ? kOldestProtocol : first_version(Capability::kQuorums);
     node.lose_power();
     std::map<Dot, std::string> unsettled;
     for (int round = 0; round < 400; ++round) {
@@ -216,6 +214,34 @@ BOOST_AUTO_TEST_CASE(unsettled_records_can_always_be_read_back) {
     }
     BOOST_TEST(!node.disk.files.exists(node.disk.segment(5)), "seed " << seed);
   }
+}
+
+// Release 0.1 wrote such a copy without pieces.
+BOOST_AUTO_TEST_CASE(a_log_that_was_copied_as_one_journal_entry_is_recovered) {
+  constexpr uint64_t kRecords = 20;
+  Node node;
+  for (uint64_t number = 1; number <= kRecords; ++number) node.write(std::string(2000, 'v') + std::to_string(number));
+  const LogId log = node.logs->identity().log;
+  lmdb_store::Journal& journal = node.disk.journal();
+  BOOST_REQUIRE(journal.write().ok());
+  const auto read = [&](uint64_t number) {
+    std::string record;
+    node.logs->read_records(log, number, 1, [&](std::string_view bytes) { record = bytes; });
+    return record;
+  };
+  std::string records;
+  for (uint64_t number = 1; number <= kRecords; ++number) Encoder(records).bytes(read(number));
+  BOOST_REQUIRE(reserve_writers_entry(journal, kMaxVarintBytes + records.size(), true));
+  Encoder head(journal.begin_entry(kWriterRecordsEntry, kShard));
+  head.u64(log.value);
+  head.varint(1);
+  const lmdb_store::Position copy = journal.end_entry(records).value();
+  BOOST_REQUIRE(journal.write().ok() && journal.sync().ok());
+
+  node.flush(copy);
+  node.lose_power();
+  for (uint64_t number = 1; number <= kRecords; ++number)
+    BOOST_TEST(read(number).ends_with("v" + std::to_string(number)));
 }
 
 BOOST_AUTO_TEST_CASE(a_full_log_dictionary_loses_no_write) {

@@ -7,12 +7,11 @@
 //   writers 1 <shard> end <round> <round before> <log> <number>     a writer is gone: take no more of it
 //   writers 1 <shard> ends <round> <log> <number> <still: 0 or 1>   number: what I hold
 //   writers 1 <shard> stops <clock>                                 I shut down, and hold this
-//   (Capability::kStopNotices)
 //
 // <asked>: 0, records that have just been written; 1, the last of those that you lack; 2, the same, and there are more.
 // Nothing more that you lack comes before you have got these, which you say with <got>: so little is on its way,
 // however large the records are and slow the link is. <writer>: the log that the sender writes, 0 for none.
-// A message with no <record> and <asked> 0 asks for `holds` at once. Releases up to 0.7 accept it, and do nothing.
+// A message with no <record> and <asked> 0 asks for `holds` at once.
 // <retired>: the index in log R of the latest retirement that the sender has applied. The clock leaves out the writers
 // that both nodes know to be retired, so it is complete for a node that never sends this word.
 #pragma once

@@ -181,9 +181,11 @@ BOOST_FIXTURE_TEST_CASE(remembered_replies_belong_to_a_user, Started) {
 BOOST_FIXTURE_TEST_CASE(remembered_replies_without_a_user_still_match_after_the_upgrade, Started) {
   const RequestId shared{"client", 7}, late{"client", 8};
   const RequestId older = id_of("app", 6), same = id_of("app", 7), next = id_of("app", 8);
-  parts.records.evaluation().set_protocol_version(first_version(Capability::kUserIds) - 1);
+  ActiveProtocol protocol;
+  parts.records.evaluation().set_active_protocol(protocol);
+  protocol.set(kOldestProtocol);
   BOOST_TEST(shard.run({"incr", "a"}, &shared) == ":1\r\n");
-  parts.records.evaluation().set_protocol_version(first_version(Capability::kUserIds));
+  protocol.set(kNewestProtocol);
   for (const RequestId* const id : {&shared, &same}) BOOST_TEST(shard.run({"incr", "a"}, id) == ":1\r\n");
   BOOST_TEST(shard.run({"incr", "a"}, &older).starts_with("-ERR ID: serial 6 is older"));
   BOOST_TEST(shard.run({"incr", "a"}, &next) == ":2\r\n");

@@ -31,7 +31,7 @@ RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& reque
   Recall found = look_up(request);
   // Another node may already have sent a copy of the request with its user, and this one would not find that entry.
   if (found.kind == Recall::Kind::kNew && request.id->is_shared() &&
-      supports(evaluation_.protocol_version(), Capability::kUserIds))
+      evaluation_.active_protocol().supports(Capability::kUserIds))
     return {Recall::Kind::kRefused, "TRYAGAIN the cluster's protocol version has changed; repeat the request"};
   return found;
 }

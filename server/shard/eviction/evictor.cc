@@ -217,8 +217,7 @@ void Evictor::share_reads() {
 }
 
 void Evictor::send(std::string_view node, std::string_view entries) {
-  if (supports(shard_.member->protocol_version(), Capability::kSharedReads))
-    send_fields(to_node_(node), kReadsMessage, "1", shard_.id, entries);
+  send_fields(to_node_(node), kReadsMessage, "1", shard_.id, entries);
 }
 
 }  // namespace capstan

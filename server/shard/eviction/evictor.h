@@ -4,7 +4,7 @@
 //   reads 1 <shard> <sort keys, 8 bytes each>
 //
 // A follower's node may hold other shards than the leader's. While it is over its limit, it sends the leader a single
-// entry with the database 255 and that limit in the other 56 bits. Older releases ignore it as an unknown key.
+// entry with the database 255 and that limit in the other 56 bits.
 //
 // Belongs to the shard's worker.
 #pragma once

@@ -86,9 +86,7 @@ void RenewalGuard::watch_cut(const PreferenceList& nodes, int64_t timeout_ms, in
     }
   }
   if (cut_ && cut_->backlog && member.has_applied(*cut_->backlog)) cut_.reset();
-  // Older nodes write nothing for a DEL of an expired key, so a renewal would undo it.
-  is_active_ = cut_ && !has_given_up_ && std::max<int64_t>(now_ms - cut_->began_ms, 0) < timeout_ms &&
-               supports(member.protocol_version(), Capability::kLogHistory);
+  is_active_ = cut_ && !has_given_up_ && std::max<int64_t>(now_ms - cut_->began_ms, 0) < timeout_ms;
 }
 
 bool RenewalGuard::spares(const KeyRef& key, int64_t now_ms) const {

@@ -7,13 +7,8 @@
 
 namespace capstan {
 
-std::optional<DatabaseMap> FallbackNotice::databases() const {
-  return !databases_ && !supports(shard_.protocol_version(), Capability::kNewCommands) ? DatabaseMap() : databases_;
-}
-
 FallbackNotice::ReplicaVersion FallbackNotice::replica_version() const {
-  return {backup::applied_role_version(shard_.keyspace()), shard_.records().evaluation().numbers().find(false),
-          shard_.protocol_version()};
+  return {backup::applied_role_version(shard_.keyspace()), shard_.records().evaluation().numbers().find(false)};
 }
 
 void FallbackNotice::follow_replica() {
@@ -27,7 +22,7 @@ void FallbackNotice::follow_replica() {
 }
 
 void FallbackNotice::send(NodeIndex node) const {
-  if (!supports(shard_.protocol_version(), Capability::kStandbyControl) || followed_ != replica_version()) return;
+  if (followed_ != replica_version()) return;
   const std::string map = databases_ ? databases_->text() : "";
   links_.send(node, kMessageKind, shard_.keyspace().meta().applied().agreed(), read_only_, std::string_view(map));
 }

@@ -27,7 +27,7 @@ class FallbackNotice {
   // Both as this node last heard.
   bool read_only() const { return read_only_; }
   // nullopt: it has not heard yet, or not since expect_swap().
-  std::optional<DatabaseMap> databases() const;
+  std::optional<DatabaseMap> databases() const { return databases_; }
 
   // On a home replica. Once per loop iteration: announces a change at once.
   void follow_replica();
@@ -45,7 +45,6 @@ class FallbackNotice {
   struct ReplicaVersion {
     uint64_t role = 0;
     std::optional<DatabaseMap> databases;
-    ProtocolVersion protocol = 0;
     bool operator==(const ReplicaVersion&) const = default;
   };
 

@@ -24,9 +24,7 @@ HomeReplica::HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal&
       fetching_(links.nodes.homes()),
       marker_(std::move(marker)),
       recovering_(marker_.is_set()) {
-  member_.writers().set_retirement_check([this](LogId log) {
-    return !supports(member_.protocol_version(), Capability::kQuorums) || retirement_.may_retire(log, now_ms_);
-  });
+  member_.writers().set_retirement_check([this](LogId log) { return retirement_.may_retire(log, now_ms_); });
 }
 
 // ---- the replica as the state machines see it

@@ -110,7 +110,7 @@ QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, 
 }
 
 FallbackNode* ShardQuorums::blind_writes() {
-  return fallback_ && settings_.sloppy && enabled() && all_homes_down() && notice_.databases() ? &*fallback_ : nullptr;
+  return fallback_ && settings_.sloppy && all_homes_down() && notice_.databases() ? &*fallback_ : nullptr;
 }
 
 ReadTicket ShardQuorums::begin_read(std::span<const QuorumCoordinator::Key> keys) {
@@ -158,7 +158,6 @@ void ShardQuorums::flush(int64_t now_ms) {
     startup_ends_ms_ = INT64_MAX;
     links_.nodes.end_startup();
   }
-  if (!enabled()) return;
   home_ ? notice_.follow_replica() : notice_.ask_if_unknown(now_ms);
   home_ ? home_->flush(now_ms) : fallback_->flush(now_ms);
   if (const uint32_t copies = hint_copies(); copies > 0) {

@@ -80,14 +80,13 @@ class ShardQuorums {
   }
   // Once per loop iteration, after the journal was written and new records were sent.
   void flush(int64_t now_ms);
-  int64_t deadline_ms() const { return home_ && enabled() ? home_->deadline_ms() : INT64_MAX; }
+  int64_t deadline_ms() const { return home_ ? home_->deadline_ms() : INT64_MAX; }
   // At shutdown, after the journal was synced.
   void close();
   QuorumReport report();
   uint64_t memory_bytes() const { return hints_->memory_bytes(); }
 
  private:
-  bool enabled() const { return supports(shard_.protocol_version(), Capability::kQuorums); }
   void start_role();
   void read_links();
   uint32_t hint_copies();

@@ -27,9 +27,7 @@ class ReplicaControl {
   // Hands over if it leads, and never campaigns again.
   void retire() { member_.retire(); }
   // The last step of a shutdown. Expiry then need not wait for this node (RenewalGuard).
-  void announce_stop() {
-    if (supports(member_.protocol_version(), Capability::kStopNotices)) member_.writers().announce_stop();
-  }
+  void announce_stop() { member_.writers().announce_stop(); }
 
   // --- membership. Call these periodically.
   // The leader takes the group one step towards the members that the map names.

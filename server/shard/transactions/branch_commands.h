@@ -27,7 +27,7 @@ inline constexpr std::string_view kUndecidedPrefix = "?";
 // Such a probe reports no missing key.
 inline constexpr std::string_view kProbeName = " probe";
 
-// --- in a run, with Capability::kOpenRuns
+// --- in a run
 // client numbers: as kClaimId, but the run returns unless the ID is new.
 extern const CommandSpec kClaimNewId;
 // client reply, in kSessionDatabase: replaces the claim with an encoded Remembered, unless a later ID has replaced it.

@@ -10,9 +10,8 @@ namespace capstan {
 namespace {
 
 constexpr uint8_t kHeaderNoTouch = 1;
-constexpr uint8_t kHeaderIsRun = 2;
+constexpr uint8_t kHeaderIsRun = 2 | 8;  // both bits, or neither
 constexpr uint8_t kHeaderInSlices = 4;
-constexpr uint8_t kHeaderReturnsEvents = 8;
 constexpr uint8_t kCallFromScript = 1;
 constexpr uint8_t kCallExports = 2;
 constexpr uint8_t kRequestPrepares = 1;
@@ -85,7 +84,7 @@ void encode_header(const TransactionHeader& header, Encoder& out) {
   out.varint(header.client);
   out.varint(header.table_epoch);
   out.u8((header.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0) |
-         (header.in_slices ? kHeaderInSlices : 0) | (header.returns_events ? kHeaderReturnsEvents : 0));
+         (header.in_slices ? kHeaderInSlices : 0));
 }
 
 TransactionHeader decode_header(Decoder& in) {
@@ -101,7 +100,7 @@ TransactionHeader decode_header(Decoder& in) {
   header.no_touch = (flags & kHeaderNoTouch) != 0;
   header.is_run = (flags & kHeaderIsRun) != 0;
   header.in_slices = (flags & kHeaderInSlices) != 0;
-  header.returns_events = (flags & kHeaderReturnsEvents) != 0;
+  if (header.is_run && (flags & kHeaderIsRun) != kHeaderIsRun) in.fail();
   return header;
 }
 

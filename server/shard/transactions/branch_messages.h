@@ -49,7 +49,7 @@ struct CallResult {
   std::string reply;                      // empty if keys are missing
   uint64_t weight = 0;                    // for Join::kPick
   std::vector<std::string> missing_keys;  // of other shards; the call had no effect, and needs them as guests
-  std::string events = {};                // with TransactionHeader::returns_events; see take_events()
+  std::string events = {};                // in a run; see take_events()
 };
 
 void encode_events(std::span<const Event> events, Encoder& out);
@@ -70,10 +70,9 @@ struct TransactionHeader {
   uint64_t client = 0;
   uint64_t table_epoch = 1;  // of the slot table by which the coordinator routes
   bool no_touch = false;     // RequestOrigin::no_touch
-  bool is_run = false;       // a batch of one or more runs; needs Capability::kRuns
-  bool in_slices = false;    // branches may pause, and copy keys in pieces; needs Capability::kLargeTransactions
-  // The coordinator publishes the events of this run, and its scans take no locks; needs Capability::kOpenRuns.
-  bool returns_events = false;
+  // A batch of one or more runs. The coordinator publishes its events, and its scans take no locks.
+  bool is_run = false;
+  bool in_slices = false;  // branches may pause, and copy keys in pieces
 
   // A batch that meets large work fails, and its requests run alone.
   bool may_pause() const { return in_slices && !is_batch; }
@@ -146,7 +145,7 @@ struct BranchReply {
   Dot position;  // the record of log R that a later read must have applied
   std::string error;
   std::vector<CallResult> results;
-  std::optional<TimeWindow> window;  // of all calls so far, by the coordinator's clock; needs Capability::kTimeWindows
+  std::optional<TimeWindow> window;  // of all calls so far, by the coordinator's clock
   // --- with TransactionHeader::in_slices
   bool unfinished = false;     // it has the results so far, and a request without calls continues the work
   bool needs_sealing = false;  // before the branch prepares or decides

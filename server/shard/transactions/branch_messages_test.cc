@@ -89,10 +89,10 @@ BOOST_AUTO_TEST_CASE(a_reply_arrives_as_it_was_sent) {
 }
 
 BOOST_AUTO_TEST_CASE(the_events_of_a_run_arrive_with_their_calls) {
-  BranchRequest request{.header = {.is_run = true, .returns_events = true}};
+  BranchRequest request{.header = {.is_run = true}};
   for (const CommandSpec* const spec : {&kClaimNewId, &kRememberReply})
     request.calls.push_back(call_of(*spec, {spec->name, "client", "argument"}, kSessionDatabase));
-  BOOST_TEST(request_in(bytes_of(request)).value().header.returns_events);
+  BOOST_TEST(request_in(bytes_of(request)).value().header.is_run);
   request.calls[1].database = 0;
   BOOST_TEST(!request_in(bytes_of(request)));
 
@@ -107,7 +107,7 @@ BOOST_AUTO_TEST_CASE(the_events_of_a_run_arrive_with_their_calls) {
   BOOST_TEST(BranchReply::decode(sent.encode()).error == kMalformedReplyError);
 }
 
-BOOST_AUTO_TEST_CASE(a_returned_run_has_the_form_that_protocol_version_4_knows) {
+BOOST_AUTO_TEST_CASE(a_returned_run_has_the_form_of_a_failure) {
   using Status = BranchReply::Status;
   const std::string bytes =
       BranchReply{.status = Status::kFailed, .error = "ERR the requests cannot run together"}.encode();

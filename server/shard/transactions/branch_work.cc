@@ -86,8 +86,7 @@ BranchWork::Status BranchWork::evaluate_slice(std::span<const BranchCall> calls)
     progress_.words.clear();
     progress_.keeps_arguments = false;
   }
-  const bool returns = header_.is_run && !RunLimits::admits(open.evaluation().events());
-  return returns ? fail(BranchReply{BranchReply::Status::kReturned}) : Status::kDone;
+  return Status::kDone;
 }
 
 // Returns the call's words in a form that lives as long as the write set, except for the piece of a large key.
@@ -145,7 +144,7 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
 }
 
 BranchWork::Status BranchWork::add_result(OpenBranch& open, const BranchCall& sent, const Call& call) {
-  std::string events = header_.returns_events ? take_events(open.evaluation().events()) : std::string();
+  std::string events = header_.is_run ? take_events(open.evaluation().events()) : std::string();
   const uint64_t bytes = progress_.bytes_of(sent) += out_.size() + events.size();
   if (header_.is_batch && (bytes > kMaxBatchReplyBytes || out_.view() == kReplyOverLimit)) return fail(kBatchTooLarge);
   progress_.unsent_bytes += out_.size();

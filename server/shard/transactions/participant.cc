@@ -203,8 +203,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
   progress = {.command = std::move(progress.command)};
   step.reply.writes = branch.writes && has_writes(*branch.writes) && !parts_.records.read_only();
   step.reply.needs_sealing = request.header.may_pause() && step.reply.writes && branch.needs_sealing();
-  if (supports(parts_.evaluation.protocol_version(), Capability::kTimeWindows))
-    step.reply.window = table_.window_of(branch);
+  step.reply.window = table_.window_of(branch);
   if (!request.then_prepare || !step.reply.writes || step.reply.needs_sealing) return step;
   Step prepared = records_.prepare(branch, environment.call.now_ms);
   if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.results = std::move(step.reply.results);
@@ -228,7 +227,7 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, BranchReq
     Call call = call_of(sent, environment.call);
     call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
     // As outside a run, a scan takes no lock, and waits for the prepared branches.
-    if (request.header.returns_events && !sent.from_script && sent.spec->is(kSpansKeyspace)) {
+    if (request.header.is_run && !sent.from_script && sent.spec->is(kSpansKeyspace)) {
       waits = waits || table_.delays_scan(request.prepared_before) ||
               (parts_.lock_gate.has_bulk_target(call) && parts_.lock_gate.awaits_bulk_write(call));
       continue;

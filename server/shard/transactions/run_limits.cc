@@ -1,6 +1,6 @@
 #include "server/shard/transactions/run_limits.h"
 
-#include <algorithm>
+#include <vector>
 
 #include "server/shard/transactions/branch_commands.h"
 #include "server/table/call.h"
@@ -50,11 +50,6 @@ bool RunLimits::has_waiters(Database database, std::string_view key) {
     find_waiters_(database, name, add_destination);
   }
   return found;
-}
-
-// A key may expire at any time, so that event has no place in the pipeline's order.
-bool RunLimits::admits(std::span<const Event> events) {
-  return std::ranges::all_of(events, [](const Event& event) { return event.event_class == EventClass::kExpired; });
 }
 
 }  // namespace capstan

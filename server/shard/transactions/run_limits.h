@@ -6,9 +6,8 @@
 #include <absl/functional/function_ref.h>
 
 #include <functional>
-#include <span>
 
-#include "server/eval/event.h"
+#include "base/ids.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -25,8 +24,6 @@ class RunLimits {
 
   // Call it before each command, also those of scripts.
   bool admits(const Call& call);
-  // Before Capability::kOpenRuns, each shard publishes its events when it commits, which loses their order.
-  static bool admits(std::span<const Event> events);
 
  private:
   bool has_waiters(Database database, std::string_view key);

@@ -45,4 +45,7 @@ enum class TransactionMutant : uint8_t {
   kIgnoresProgress,
 };
 
+// Apart from TransactionMutant, so that a test can switch on one of each.
+enum class RoutingMutant : uint8_t { kNone, kConfinesAllRequests };
+
 }  // namespace capstan

@@ -146,7 +146,7 @@ Outcome help(Call& call) { return reply_help(call, "CAPSTAN", kHelp); }
 
 constexpr std::string_view kTips = "nondeterministic_output";
 
-constexpr CommandDefaults kDefaults = {.group = "server", .protocol = first_version(Capability::kQuorums)};
+constexpr CommandDefaults kDefaults = {.group = "server"};
 
 constexpr CommandSpec kSubcommands[] = {
     {.name = "activity",
@@ -215,8 +215,7 @@ constexpr CommandSpec kSubcommands[] = {
      .syntax = "<cursor:integer> [COUNT <count:integer>]",
      .join = Join::kCursor,
      .tips = kTips,
-     .all_keys = AllKeys::kReads,
-     .protocol = first_version(Capability::kSurveys)},
+     .all_keys = AllKeys::kReads},
     {.name = "cancel",
      .arity = 2,
      .flags = kAdmin | kNoscript | kStale | kNoMulti,
@@ -266,8 +265,7 @@ constexpr CommandSpec kSubcommands[] = {
      .complexity = "O(N) for N stored IDs",
      .summary = "Deletes old request IDs, about 10,000 per shard and call",
      .syntax = "<seconds:integer>",
-     .join = Join::kSum,
-     .protocol = first_version(Capability::kTokens)},
+     .join = Join::kSum},
     {.name = "hints",
      .arity = 2,
      .flags = kStale,
@@ -347,7 +345,6 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "promote",
      .arity = -2,
      .flags = backup::kFeedCommandFlags | kWrite | kAfterOthers,
-     .traits = kPeersMayForward,  // before protocol version 3
      .run = capstan_promote,
      .since = "capstan",
      .complexity = "O(N) for N shards",

@@ -3,7 +3,6 @@
 #include "base/text.h"
 #include "server/client/session.h"
 #include "server/feed/feed_call.h"
-#include "server/feed/standby_steps.h"
 #include "server/node/node.h"
 #include "server/node/standby_job.h"
 #include "server/node/worker/worker.h"
@@ -31,7 +30,6 @@ Outcome start_standby_job(Call& call, std::function<void(StandbyJob&)> start) {
 }  // namespace
 
 Outcome capstan_promote(Call& call) {
-  if (call.session == nullptr) return backup::with_control<backup::promote_shard>(call);
   StandbyJob::PromoteOptions options;
   for (size_t i = 2; i < call.args.size(); ++i) {
     if (same_word(call.args[i], "force")) {

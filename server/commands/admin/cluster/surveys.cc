@@ -19,15 +19,14 @@ constexpr std::pair<std::string_view, health::Topic> kHealthTopics[] = {
     {"writers", health::Topic::kWriters}, {"eviction", health::Topic::kEviction},
 };
 
-NodeMonitor::Done survey_sender(const SendReply& send, bool upgrading = false) {
-  return [send, upgrading](const health::Survey& survey) {
-    send([&survey, upgrading](resp::Writer& writer) {
-      writer.map((upgrading ? 3U : 2U) + (survey.versions.empty() ? 0U : 1U));
+NodeMonitor::Done survey_sender(const SendReply& send) {
+  return [send](const health::Survey& survey) {
+    send([&survey](resp::Writer& writer) {
+      writer.map(survey.versions.empty() ? 2 : 3);
       writer.bulk("entries");
       writer.array(survey.entries.size());
       for (const health::Row& entry : survey.entries) entry.write(writer);
       write_entry(writer, "missing", survey.missing);
-      if (upgrading) write_entry(writer, "upgrading", uint64_t{1});
       if (survey.versions.empty()) return;
       writer.bulk("versions");
       writer.map(survey.versions.size());
@@ -41,9 +40,7 @@ NodeMonitor::Done survey_sender(const SendReply& send, bool upgrading = false) {
 
 Outcome reply_survey(Call& call, const health::Question& question) {
   return on_first_worker(call, [question](Node& node, const SendReply& send) {
-    const bool upgrading =
-        node.peers() != nullptr && !supports(node.peers()->compatibility().version(), Capability::kSurveys);
-    NodeMonitor::of(node).survey(question, survey_sender(send, upgrading));
+    NodeMonitor::of(node).survey(question, survey_sender(send));
   });
 }
 

@@ -40,7 +40,7 @@ class TrafficReply {
   TrafficReply(resp::Writer& writer, const SlotTable& table, bool shows_keys)
       : writer_(writer), table_(table), shows_keys_(shows_keys) {}
 
-  void write(const health::Survey& survey, bool upgrading);
+  void write(const health::Survey& survey);
 
  private:
   struct Entry {
@@ -58,7 +58,7 @@ class TrafficReply {
   const bool shows_keys_;
 };
 
-void TrafficReply::write(const health::Survey& survey, bool upgrading) {
+void TrafficReply::write(const health::Survey& survey) {
   TrafficSample sample;
   std::vector<std::string> missing = survey.missing;
   for (const health::Row& row : survey.entries) {
@@ -73,7 +73,7 @@ void TrafficReply::write(const health::Survey& survey, bool upgrading) {
   writer_.array(entries.size());
   for (const Entry& entry : entries) write_group(entry);
   write_entry(writer_, "missing", missing);
-  write_entry(writer_, "upgrading", uint64_t{upgrading});
+  write_entry(writer_, "upgrading", uint64_t{0});  // the capstan-admin of release 0.8 requires the field
   write_entry(writer_, "keys-hidden", uint64_t{!shows_keys_});
   write_entry(writer_, "sampled-requests", sample.observed);
   write_entry(writer_, "requests-per-minute", sample.requests);
@@ -147,12 +147,8 @@ Outcome capstan_traffic(Call& call) {
       !call.session->restricted || std::ranges::any_of(call.session->user->selectors(), &acl::Selector::reads_all_keys);
   const health::Question question{health::Topic::kTraffic, static_cast<uint32_t>(seconds)};
   return on_first_worker(call, [question, shows_keys](Node& node, const SendReply& send) {
-    const bool upgrading =
-        node.peers() != nullptr && !supports(node.peers()->compatibility().version(), Capability::kTrafficSamples);
-    health::NodeMonitor::of(node).survey(question, [&node, send, shows_keys, upgrading](const health::Survey& survey) {
-      send([&](resp::Writer& writer) {
-        TrafficReply(writer, node.worker(0).slot_table(), shows_keys).write(survey, upgrading);
-      });
+    health::NodeMonitor::of(node).survey(question, [&node, send, shows_keys](const health::Survey& survey) {
+      send([&](resp::Writer& writer) { TrafficReply(writer, node.worker(0).slot_table(), shows_keys).write(survey); });
     });
   });
 }

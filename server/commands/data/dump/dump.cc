@@ -9,11 +9,9 @@
 #include "server/commands/data/dump/import_marks.h"
 #include "server/commands/data/dump/restored_value.h"
 #include "server/commands/data/dump/value_dump.h"
-#include "server/commands/data/hashes/field_expiry.h"
 #include "server/commands/data/lists/list_ends.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/process/log.h"
-#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -120,7 +118,6 @@ class DecodedPayload {
   DecodedPayload(Call& call, const KeyRef& key, std::string_view payload)
       : call_(call), key_(key), payload_(payload), kind_(RestoredValue::kind_of(payload)) {}
 
-  ElementKind kind() const { return kind_; }
   bool is_stream() const { return kind_ == ElementKind::kEntry; }
 
   bool has_deadlines() const { return has_deadlines_; }
@@ -203,10 +200,7 @@ Outcome restore(Call& call) {
   if (*ttl > INT64_MAX - base_ms) return reply_error(call, "ERR invalid expire time in 'restore' command");
   DecodedPayload value(call, key, call.args[3]);
   if (const Outcome outcome = value.decode(); outcome != Outcome::kDone) return outcome;
-  if (value.is_stream() && !(require_stream_support(call) && require_strong(call, "restoring a stream")))
-    return Outcome::kDone;
-  if (!require_kind_support(call, value.kind())) return Outcome::kDone;
-  if (value.has_deadlines() && !require_deadline_support(call)) return Outcome::kDone;
+  if (value.is_stream() && !require_strong(call, "restoring a stream")) return Outcome::kDone;
   if (!value.is_empty() && (*ttl == 0 || base_ms + *ttl > call.eval().now_ms())) {
     value.store();
     // The last field may have expired while the payload was decoded in slices.
@@ -338,8 +332,7 @@ constexpr std::string_view kRestoreSyntax =
     "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
     "[FREQ <frequency:integer>]";
 
-constexpr CommandDefaults kDefaults = {
-    .scope = Scope::kShard, .group = "server", .protocol = first_version(Capability::kQuorums)};
+constexpr CommandDefaults kDefaults = {.scope = Scope::kShard, .group = "server"};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "dump",

@@ -23,8 +23,6 @@ constexpr std::string_view kImportStoppedError =
 constexpr std::string_view kImportFollowingError = "READONLY an import has not cut over yet";
 constexpr std::string_view kImportSupersededError = "ERR another process has taken over or discarded this import";
 constexpr std::string_view kImportSwapError = "ERR SWAPDB is not available until the import has finished";
-constexpr std::string_view kImportUnavailableError =
-    "TRYAGAIN imports cannot be marked until all nodes are upgraded to protocol version 3";
 
 struct ImportMark {
   uint64_t importer = 0;
@@ -248,8 +246,6 @@ void add_stopped_imports(Evaluation& eval, std::span<const std::string_view> sou
 
 Outcome change_import_mark(Call& call) {
   if (!call.eval().log().agreed()) return reply_error(call, "ERR this command needs the level STRONG");
-  if (!supports(call.eval().protocol_version(), Capability::kImportMarks))
-    return reply_error(call, kImportUnavailableError);
   const int64_t importer = resp::parse_integer(call.args[2]).value_or(0);
   if (importer <= 0) return reply_syntax_error(call);
   std::optional<ImportMarks> marks = read_marks(call.eval());
@@ -271,8 +267,6 @@ Outcome change_import_mark(Call& call) {
 }
 
 Outcome list_import_marks(Call& call) {
-  if (!supports(call.eval().protocol_version(), Capability::kImportMarks))
-    return reply_error(call, kImportUnavailableError);
   if (call.args.size() > 1)
     return call.args.size() == 2 && same_word(call.args[1], "changed") ? list_changed_imports(call)
                                                                        : reply_syntax_error(call);

@@ -38,7 +38,7 @@ ElementKind RestoredValue::kind_of(std::string_view payload) {
 RestoredValue::RestoredValue(Call& call, std::string_view payload)
     : max_string_bytes_(call.max_string_bytes),
       now_ms_(call.eval().now_ms()),
-      stream_(ConsumerGroup::writes_indexes(call.eval()), [this](const Element& element) { emit(element); }),
+      stream_([this](const Element& element) { emit(element); }),
       steps_(read(payload)) {}
 
 bool RestoredValue::decode(uint64_t budget, Output output) {

@@ -72,7 +72,7 @@ Outcome rdb_stream(Call& call, Stream& stream) {
   const bool valid = counts ? call.args.size() == 5 && number_at(call, 3) >= 0 && number_at(call, 4) >= 0
                             : (releases || same_word(call.args[2], "producer")) && has_valid_pairs(call, releases);
   if (!valid) return reply_syntax_error(call);
-  if (!require_strong(call, "RDB.STREAM") || !require_new_stream_state(call, "RDB.STREAM")) return Outcome::kDone;
+  if (!require_strong(call, "RDB.STREAM")) return Outcome::kDone;
   if (!stream.exists()) return reply_error(call, "ERR no such key");
   if (counts) {
     IdempotencyRecords(stream).set_counters(number_at(call, 3), number_at(call, 4));
@@ -98,8 +98,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .summary = "Internal to capstan-admin import: restores a consumer and its pending entries",
      .syntax = "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
-               "[ACTIVE <active-ms:integer>|(<id:string> <delivered-ms:integer> <deliveries:integer>)…]",
-     .protocol = first_version(Capability::kStreams)},
+               "[ACTIVE <active-ms:integer>|(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"},
     {.name = "rdb.stream",
      .arity = -5,
      .flags = kWrite | kDenyOom | kAdmin | kNoscript,
@@ -109,8 +108,7 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Internal to capstan-admin import: restores the state of XNACK and of XADD with IDMP",
      .syntax = "<key:key> (RELEASED <group:string> (<deliveries:integer> <id:string>)…|"
                "PRODUCER <producer:string> (<message:string> <id:string>)…|"
-               "COUNTERS <added:integer> <duplicates:integer>)",
-     .protocol = first_version(Capability::kNewCommands)},
+               "COUNTERS <added:integer> <duplicates:integer>)"},
 };
 
 }  // namespace

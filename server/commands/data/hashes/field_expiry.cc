@@ -1,14 +1,10 @@
 // The commands on the deadlines of hash fields (docs/internals/model.md, "Deadlines of fields").
-#include "server/commands/data/hashes/field_expiry.h"
-
 #include <absl/container/flat_hash_set.h>
 #include <absl/container/inlined_vector.h>
 
 #include "formats/rdb/postponed_ttl.h"
 #include "server/commands/data/common/collection.h"
 #include "server/commands/data/hashes/field_arguments.h"
-#include "server/eval/bulk_format.h"
-#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -83,7 +79,7 @@ Outcome reply_for_fields(Call& call, const KeyRef& key, FieldList fields, bool m
 template <bool seconds, bool absolute>
 Outcome hexpire(Call& call, const KeyRef& key, uint64_t /*size*/) {
   const std::optional<FieldExpireRequest> request = parse_field_expire(call, {seconds, absolute});
-  if (!request || !require_deadline_support(call)) return Outcome::kDone;
+  if (!request) return Outcome::kDone;
   return reply_for_fields(call, key, request->fields, false, [&](FieldEditor& editor, const Element& field) {
     if (!request->condition.allow(field.expire_at_ms, request->at_ms)) return call.reply().integer(kConditionFailed);
     call.reply().integer(editor.expire_at(field.id, request->at_ms) ? kDeadlineChanged : kFieldDeleted);
@@ -122,7 +118,7 @@ Outcome hgetdel(Call& call, const KeyRef& key, uint64_t /*size*/) {
 
 Outcome hgetex(Call& call, const KeyRef& key, uint64_t /*size*/) {
   const std::optional<FieldAccessRequest> request = parse_hgetex(call);
-  if (!request || (request->at_ms && !require_deadline_support(call))) return Outcome::kDone;
+  if (!request) return Outcome::kDone;
   return reply_for_fields(call, key, request->fields, true, [&](FieldEditor& editor, const Element& field) {
     call.reply().bulk(field.value);
     if (request->at_ms) editor.expire_at(field.id, *request->at_ms);
@@ -160,7 +156,7 @@ void set_fields(Call& call, const KeyRef& key, const FieldAccessRequest& request
 
 Outcome hsetex(Call& call) {
   const std::optional<FieldAccessRequest> request = parse_hsetex(call);
-  if (!request || (request->at_ms && !require_deadline_support(call))) return Outcome::kDone;
+  if (!request) return Outcome::kDone;
   if (request->at_ms && !can_expire_at(call, *request->at_ms)) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, ElementKind::kField).lookup;
@@ -300,8 +296,6 @@ constexpr CommandSpec kCommands[] = {
 };
 
 }  // namespace
-
-bool require_deadline_support(Call& call) { return require_new_data_support(call, "TTLs of hash fields"); }
 
 CommandFamily field_expiry_commands() { return {kCommands, kDefaults}; }
 

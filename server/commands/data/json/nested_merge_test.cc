@@ -3,8 +3,10 @@
 
 #include <sstream>
 
+#include "base/mutant.h"
 #include "base/random.h"
 #include "base/random_testing.h"
+#include "formats/json/editor.h"
 #include "formats/json/elements.h"
 #include "server/testing/test_replica.h"
 
@@ -16,7 +18,8 @@ namespace {
 
 using namespace test_replica;
 
-constexpr ProtocolVersion kWithoutEdits = first_version(Capability::kJsonEdits) - 1;
+// This policy decides between whole members, so every write rewrites its member.
+constexpr Policy kWithoutEdits = Policy::kMax;
 
 Script script_of(const std::string& text) {
   Script script(1);
@@ -32,9 +35,10 @@ std::string bulk_text(const std::string& reply) {
 
 class Group {
  public:
-  explicit Group(uint64_t seed, ProtocolVersion version = kNewestProtocol) : random(seed) {
+  explicit Group(uint64_t seed, Policy policy = Policy::kLww) : random(seed) {
+    rules_.push_back({"*", policy});
     for (const uint64_t kind : {LogId::kAgreedBit, uint64_t{0}, uint64_t{0}})
-      replicas_.emplace_back(LogId{kind | (1 + random.below(uint64_t{1} << 60))}, &rules_, version);
+      replicas_.emplace_back(LogId{kind | (1 + random.below(uint64_t{1} << 60))}, &rules_);
   }
 
   std::string write(size_t replica, const std::string& commands) {
@@ -97,8 +101,8 @@ class Group {
 std::string padding(Random& random) { return '"' + std::string(random.chance(0.5) ? 3000 : 1, 'p') + '"'; }
 
 // Each replica sets and deletes members of its own, and all increment and append, in an object and in an array's item.
-bool independent_writes_survive(uint64_t seed, ProtocolVersion version) {
-  Group group(seed, version);
+bool independent_writes_survive(uint64_t seed, Policy policy) {
+  Group group(seed, policy);
   const std::string part = R"({"n":0,"list":[0],"m0":0,"m1":0,"m2":0})";
   group.write(0,
               R"(JSON.SET k $ {"a":{"pad":)" + padding(group.random) + R"(,"b":)" + part + R"(,"c":[)" + part + "]}}");
@@ -222,15 +226,22 @@ std::string history_with_trims(Group& group) {
   return outcome + group.get(1) + group.ask(2, "COPY k c ; JSON.GET c");
 }
 
+std::string without_compaction(std::string (*history)(Group&), Group& group) {
+  const ActiveMutant mutant(json::EditorMutant::kNeverCompacts);
+  return history(group);
+}
+
 std::string zeros(size_t count) {
   std::string items = "[0";
   while (--count > 0) items += ",0";
   return items + ']';
 }
 
-// Runs on a single node that rewrites every member.
+// Runs on a lone replica that rewrites every member.
 std::string replies_without_edits(const std::string& document, const std::string& commands) {
-  TestReplica single(LogId{LogId::kAgreedBit | 1}, nullptr, kWithoutEdits);
+  ResolveRules rules;
+  rules.push_back({"*", kWithoutEdits});
+  TestReplica single(LogId{LogId::kAgreedBit | 1}, &rules);
   const Script load = script_of("JSON.SET k $ " + document);
   single.begin(Hlc{1});
   if (!document.empty()) single.run(load);
@@ -248,7 +259,7 @@ std::string sorted_bytes(std::string text) {
 BOOST_AUTO_TEST_CASE(nested_writes_merge_only_with_edits) {
   int failures_without_edits = 0;
   with_new_seeds(60, [&](uint64_t seed) {
-    BOOST_TEST(independent_writes_survive(seed, kNewestProtocol), "seed " << seed);
+    BOOST_TEST(independent_writes_survive(seed, Policy::kLww), "seed " << seed);
     failures_without_edits += failures_without_edits > 0 || !independent_writes_survive(seed, kWithoutEdits);
   });
   BOOST_TEST(failures_without_edits > 0);
@@ -284,8 +295,8 @@ BOOST_AUTO_TEST_CASE(freeing_hidden_text_changes_no_merge) {
   int64_t compacted_texts = 0;
   with_new_seeds(100, [&](uint64_t seed) {
     BOOST_TEST_INFO_SCOPE("seed " << seed);
-    Group compacting(seed), keeping(seed, first_version(Capability::kJsonCompaction) - 1);
-    BOOST_REQUIRE_EQUAL(history_with_compactions(compacting), history_with_compactions(keeping));
+    Group compacting(seed), keeping(seed);
+    BOOST_REQUIRE_EQUAL(history_with_compactions(compacting), without_compaction(history_with_compactions, keeping));
     BOOST_TEST(keeping.compacted_texts == 0);
     compacted_texts += compacting.compacted_texts;
   });
@@ -296,8 +307,8 @@ BOOST_AUTO_TEST_CASE(a_cut_merges_like_the_removals_of_its_items) {
   int64_t cuts = 0, compacted_texts = 0;
   with_new_seeds(25, [&](uint64_t seed) {
     BOOST_TEST_INFO_SCOPE("seed " << seed);
-    Group cutting(seed), removing(seed, first_version(Capability::kJsonCompaction) - 1);
-    BOOST_REQUIRE_EQUAL(history_with_trims(cutting), history_with_trims(removing));
+    Group cutting(seed), removing(seed);
+    BOOST_REQUIRE_EQUAL(history_with_trims(cutting), without_compaction(history_with_trims, removing));
     BOOST_TEST(removing.cuts == 0);
     cuts += cutting.cuts;
     compacted_texts += cutting.compacted_texts;

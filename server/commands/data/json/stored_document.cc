@@ -21,9 +21,7 @@ Editor& StoredDocument::editor(bool changes_once) {
   WriteOptions options{eval.log(), eval.dependencies().replicated()};
   // The other policies decide between whole members, so each write must leave a whole member.
   const Policy policy = options.is_replicated ? eval.conflicts().policy(key_) : Policy::kLww;
-  const bool merges = policy == Policy::kLww || policy == Policy::kUnion || policy == Policy::kConcat;
-  options.stores_edits = merges && supports(eval.protocol_version(), Capability::kJsonEdits);
-  options.may_compact = supports(eval.protocol_version(), Capability::kJsonCompaction);
+  options.stores_edits = policy == Policy::kLww || policy == Policy::kUnion || policy == Policy::kConcat;
   options.changes_once = changes_once;
   options.max_member_bytes = request_.call.max_string_bytes;
   // A weak transaction is one record of at most 512 MiB. A STRONG one stages its edits as bulk writes.

@@ -7,7 +7,6 @@
 #include "server/commands/data/dump/import_marks.h"
 #include "server/commands/data/keys/key_walk.h"
 #include "server/commands/data/keys/sibling_scan.h"
-#include "server/eval/bulk_format.h"
 
 namespace capstan {
 namespace {
@@ -98,12 +97,7 @@ Outcome swapdb(Call& call) {
     if (database < 0 || database >= kUserDatabases) return reply_error(call, "ERR DB index is out of range");
   }
   if (*first != *second) {
-    if (!supports(call.eval().protocol_version(), Capability::kNewCommands))
-      return reply_error(call, "ERR SWAPDB is not available until all nodes are upgraded to protocol version 3");
-    const bool reaches_all_shards = call.reaches_other_shards();
-    if (!reaches_all_shards) return reply_error(call, "ERR SWAPDB is not allowed in cluster mode");
-    if (feeds_released_link(call.eval().keyspace()))
-      return reply_error(call, "ERR a standby link of an earlier release is subscribed, and would ignore SWAPDB");
+    if (!call.reaches_other_shards()) return reply_error(call, "ERR SWAPDB is not allowed in cluster mode");
     call.eval().numbers().swap(static_cast<Database>(*first), static_cast<Database>(*second));
   }
   call.reply().ok();
@@ -193,8 +187,7 @@ constexpr CommandSpec kCommands[] = {
      .complexity = "O(1)",
      .summary = "Exchanges the keys of two databases, atomically in all shards",
      .syntax = "<index1:integer> <index2:integer>",
-     .join = Join::kOk,
-     .protocol = first_version(Capability::kNewCommands)},
+     .join = Join::kOk},
 };
 
 }  // namespace

@@ -14,7 +14,6 @@
 #include "server/commands/data/sorted_sets/sorted_set.h"
 #include "server/eval/state_elements.h"
 #include "server/eval/version_editor.h"
-#include "server/table/new_data.h"
 
 namespace capstan {
 namespace {
@@ -277,7 +276,6 @@ Outcome resolve_siblings(Call& call) {
     if (!text) return reply_error(call, text.error().message);
     value = call.eval().keep(*text);
   }
-  if (!require_kind_support(call, kind)) return Outcome::kDone;
   VersionEditor& editor = call.eval().version_editor();
   if (!request->context.may_have_moved(table_epoch_of(call)) && !editor.has_seen(request->context.clock)) {
     return reply_error(call, "STALE this replica has not received all siblings in the context yet");
@@ -303,8 +301,7 @@ constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
                                        .scope = Scope::kShard,
                                        .categories = "keyspace",
                                        .group = "generic",
-                                       .complexity = "O(N) for N siblings",
-                                       .protocol = first_version(Capability::kQuorums)};
+                                       .complexity = "O(N) for N siblings"};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "siblings",

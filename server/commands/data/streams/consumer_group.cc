@@ -135,7 +135,7 @@ uint64_t ConsumerGroup::take_group_number(Stream& stream) {
     number = read_stream_number(*stored);
   } else {
     for (const ConsumerGroup& other : all(stream)) number = std::max(number, other.stored_.number + 1);
-    if (number < kFewGroups || !writes_indexes(stream.elements().evaluation())) return number;
+    if (number < kFewGroups) return number;
   }
   stream.elements().put(counter.view(), StreamKey().with(number + 1).view());
   return number;
@@ -256,8 +256,7 @@ std::map<std::string, uint64_t> ConsumerGroup::owners() {
 
 void ConsumerGroup::save(const StreamConsumer& consumer) {
   const StreamKey index = name_key(consumer.number);
-  if (has_set_pending_ && writes_indexes(elements().evaluation()) && elements().find(index.view()) != consumer.name)
-    elements().put(index.view(), consumer.name);
+  if (has_set_pending_ && elements().find(index.view()) != consumer.name) elements().put(index.view(), consumer.name);
   elements().put(prefix(StreamSection::kConsumers).with_name(consumer.name),
                  encode_consumer(consumer.number, consumer.seen_ms, consumer.active_ms).view());
   save();
@@ -313,9 +312,7 @@ void ConsumerGroup::set_pending(PendingEntry entry, const std::optional<PendingE
   const bool all_indexed = stored_.indexed_up_to == stored_.highest_pending;
   stored_.highest_pending = std::max(stored_.highest_pending, entry.id);
   entry.order = 0;
-  if (!writes_indexes(evaluation)) {
-    stored_.indexed_up_to = {};
-  } else if (!in_id_order) {
+  if (!in_id_order) {
     entry.order = ++stored_.last_order;
     elements().put(time_index_key(stored_.number, entry).view(), StreamKey(stored_.highest_pending).view());
     if (all_indexed) stored_.indexed_up_to = stored_.highest_pending;

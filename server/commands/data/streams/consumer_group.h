@@ -87,11 +87,6 @@ class ConsumerGroup {
     int64_t delivered_by_ms = INT64_MAX;
   };
 
-  // Whether kConsumerNames, kNextGroup and kPendingByTime may be written. Older nodes would not maintain them.
-  static bool writes_indexes(Evaluation& evaluation) {
-    return supports(evaluation.protocol_version(), Capability::kStreamIndexes);
-  }
-
   static std::optional<ConsumerGroup> find(Stream& stream, std::string_view name);
   // In the order of their names.
   static std::vector<ConsumerGroup> all(Stream& stream, Slice slice = {});

@@ -93,20 +93,9 @@ std::optional<References> parse_references(std::string_view word) {
   return same_word(word, "acked") ? std::optional(References::kOnlyAcknowledged) : std::nullopt;
 }
 
-bool require_new_stream_state(Call& call, std::string_view what) {
-  constexpr std::string_view kReason = " is not available until all nodes are upgraded to protocol version 3";
-  return supports(call.eval().protocol_version(), Capability::kNewCommands) ||
-         reject_arguments(call, std::string("ERR ").append(what).append(kReason));
-}
-
 bool require_level_for(Call& call, References references) {
   return references == References::kKeep ||
          require_strong(call, references == References::kDelete ? "DELREF" : "ACKED");
-}
-
-bool require_stream_support(Call& call) {
-  return supports(call.eval().protocol_version(), Capability::kStreams) ||
-         reject_arguments(call, "ERR streams are not available until all nodes are upgraded to protocol version 2");
 }
 
 bool require_strong(Call& call, std::string_view what) {

@@ -35,10 +35,6 @@ inline bool reject_arguments(Call& call, std::string_view error) {
   return false;
 }
 
-// Whether all nodes can store streams.
-bool require_stream_support(Call& call);
-// Whether all nodes know the state that this feature stores. `what` begins the error.
-bool require_new_stream_state(Call& call, std::string_view what);
 // Whether the write goes to the Raft log. `what` begins the error.
 bool require_strong(Call& call, std::string_view what = "changing a consumer group");
 // DELREF changes groups, and ACKED needs their current state.

@@ -32,7 +32,6 @@ void StreamBuilder::add_pending(ConsumerGroupState& group, const PendingEntry& e
   const StreamKey owner = StreamKey(StreamSection::kPendingByConsumer).with(group.number).with(entry.consumer);
   output_({owner.with(entry.id).view(), value.view()});
   group.highest_pending = std::max(group.highest_pending, entry.id);
-  if (entry.order == 0) return;
   output_({time_index_key(group.number, entry).view(), StreamKey(entry.id).view()});
   group.last_order = entry.order;
   group.indexed_up_to = group.highest_pending;
@@ -46,16 +45,14 @@ rdb::Steps StreamBuilder::add_group(const rdb::Group& group) {
     const uint64_t number = stored.next_consumer++;
     output_({prefix(StreamSection::kConsumers).with_name(consumer.name),
              encode_consumer(number, consumer.seen_ms, consumer.active_ms).view()});
-    if (indexed_ && !consumer.pending.empty())
-      output_({prefix(StreamSection::kConsumerNames).with(number).view(), consumer.name});
+    if (!consumer.pending.empty()) output_({prefix(StreamSection::kConsumerNames).with(number).view(), consumer.name});
     for (const rdb::Delivery& delivery : consumer.pending) {
-      add_pending(stored, {from_rdb(delivery.id), number, delivery.time_ms, delivery.count, indexed_ ? 1u : 0u});
+      add_pending(stored, {from_rdb(delivery.id), number, delivery.time_ms, delivery.count, 1});
       co_yield {};
     }
     co_yield {};
   }
   for (const rdb::Delivery& delivery : group.released) {
-    require_new_state();
     add_pending(stored, {from_rdb(delivery.id), kNoConsumer, 0, delivery.count, stored.last_order + 1});
     co_yield {};
   }
@@ -63,7 +60,6 @@ rdb::Steps StreamBuilder::add_group(const rdb::Group& group) {
 }
 
 void StreamBuilder::add_producer(const rdb::Producer& producer) {
-  require_new_state();
   const auto put = [this](std::string_view id, std::string_view value) { output_({id, value}); };
   StreamId newest;
   for (const rdb::IdempotencyRecord& record : producer.records) {
@@ -74,15 +70,9 @@ void StreamBuilder::add_producer(const rdb::Producer& producer) {
   has_producers_ = true;
 }
 
-// Older nodes would not miss the counters alone.
 void StreamBuilder::add_idempotency_state(const rdb::IdempotencyState& state) {
-  if (state.has_default_limits() && !has_producers_ && (!indexed_ || state == rdb::IdempotencyState())) return;
-  require_new_state();
+  if (!has_producers_ && state == rdb::IdempotencyState()) return;
   output_({StreamKey(StreamSection::kIdempotencyState).view(), encode_idempotency_state(state).view()});
-}
-
-void StreamBuilder::require_new_state() const {
-  rdb::require(indexed_, "the state of XNACK and IDMP needs all nodes upgraded to protocol version 3");
 }
 
 }  // namespace capstan

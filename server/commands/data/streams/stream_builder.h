@@ -18,8 +18,7 @@ class StreamBuilder {
   // The element's views are valid during the call.
   using Output = std::function<void(const Element&)>;
 
-  // `indexed`: see ConsumerGroup::writes_indexes().
-  StreamBuilder(bool indexed, Output output) : indexed_(indexed), output_(std::move(output)) {}
+  explicit StreamBuilder(Output output) : output_(std::move(output)) {}
 
   void add_entry(StreamId id, std::span<const std::string_view> fields);
   // After the last entry.
@@ -32,10 +31,8 @@ class StreamBuilder {
 
  private:
   void add_pending(ConsumerGroupState& group, const PendingEntry& entry);
-  void require_new_state() const;
   size_t share_names(const std::string& names);
 
-  const bool indexed_;
   const Output output_;
   std::vector<std::string> name_lists_;
   uint64_t length_ = 0;

@@ -300,7 +300,7 @@ bool parse_release_options(Call& call, ReleaseOptions& options) {
 }
 
 Outcome xnack(Call& call, Stream& stream) {
-  if (!require_strong(call) || !require_new_stream_state(call, "XNACK")) return Outcome::kDone;
+  if (!require_strong(call)) return Outcome::kDone;
   std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
   ReleaseOptions options;
   if (!group || !parse_release_options(call, options)) return Outcome::kDone;
@@ -325,7 +325,6 @@ constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
                                        .categories = "stream",
                                        .group = "stream",
                                        .complexity = "O(log N) per ID",
-                                       .protocol = first_version(Capability::kQuorums),
                                        .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kCommands[] = {

@@ -35,8 +35,7 @@ GroupPosition position_of(Stream& stream, StreamId id, const GroupOptions& optio
 template <Outcome (*subcommand)(Call&, Stream&, const GroupOptions&)>
 Outcome xgroup(Call& call) {
   GroupOptions options;
-  if (!parse_group_options(call, options) || !require_strong(call) || !require_stream_support(call))
-    return Outcome::kDone;
+  if (!parse_group_options(call, options) || !require_strong(call)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(2));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
   if (stream.exists() || options.creates_stream) return subcommand(call, stream, options);
@@ -125,7 +124,6 @@ constexpr CommandDefaults kDefaults = {.keys = {2, 2, 1},
                                        .categories = "stream",
                                        .group = "stream",
                                        .complexity = "O(log N)",
-                                       .protocol = first_version(Capability::kQuorums),
                                        .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kSubcommands[] = {

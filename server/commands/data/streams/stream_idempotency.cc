@@ -5,10 +5,6 @@
 namespace capstan {
 namespace {
 
-bool may_change_records(Call& call, std::string_view command) {
-  return require_strong(call, command) && require_new_stream_state(call, command);
-}
-
 struct IdempotencyLimit {
   std::string_view option;
   std::string_view name;
@@ -31,7 +27,7 @@ bool parse_limit(Call& call, size_t index, IdempotencyLimit& limit) {
 }
 
 Outcome xcfgset(Call& call, Stream& stream) {
-  if (!may_change_records(call, "XCFGSET")) return Outcome::kDone;
+  if (!require_strong(call, "XCFGSET")) return Outcome::kDone;
   if (!stream.exists()) return reply_error(call, "ERR no such key");
   IdempotencyLimit duration{"idmp-duration", "IDMP-DURATION", "seconds", rdb::IdempotencyState::kLongestDurationS, {}};
   IdempotencyLimit size{"idmp-maxsize", "IDMP-MAXSIZE", "entries", rdb::IdempotencyState::kLargestSize, {}};
@@ -55,7 +51,7 @@ Outcome xidmprecord(Call& call) {
   const std::string_view producer = call.args[2];
   const std::string_view message = call.args[3];
   const std::optional<StreamId> id = stream_id_argument(call, call.args[4]);
-  if (!id || !may_change_records(call, "XIDMPRECORD")) return Outcome::kDone;
+  if (!id || !require_strong(call, "XIDMPRECORD")) return Outcome::kDone;
   if (producer.empty()) return reply_error(call, "ERR producer ID must be non-empty");
   if (message.empty()) return reply_error(call, "ERR idempotent ID must be non-empty");
   Stream stream(call.eval(), call.key(1));

@@ -301,7 +301,6 @@ constexpr CommandDefaults kDefaults = {.keys = {2, 2, 1},
                                        .scope = Scope::kShard,
                                        .categories = "stream",
                                        .group = "stream",
-                                       .protocol = first_version(Capability::kQuorums),
                                        .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kSubcommands[] = {

@@ -361,7 +361,6 @@ class StreamRead {
       return Outcome::kDone;
     }
     if (awaited_ == nullptr) {
-      if (!require_stream_support(call_)) return Outcome::kDone;
       *call_.state = std::make_unique<Awaited>();
       awaited_ = static_cast<Awaited*>(call_.state->get());
       Encoder out(awaited_->resume_point);
@@ -405,17 +404,13 @@ Outcome read_streams(Call& call) {
   StreamReadOptions options;
   if (!parse_stream_read(call, with_group, options) || (with_group && !require_strong(call, "XREADGROUP")))
     return Outcome::kDone;
-  if (options.claim_idle_ms && !require_new_stream_state(call, "XREADGROUP with CLAIM")) return Outcome::kDone;
   return StreamRead(call, options).run();
 }
 
 constexpr uint32_t kFlags = kBlocking | kMovableKeys;
 
-constexpr CommandDefaults kDefaults = {.scope = Scope::kShard,
-                                       .categories = "stream",
-                                       .group = "stream",
-                                       .protocol = first_version(Capability::kQuorums),
-                                       .elements = ElementKind::kEntry};
+constexpr CommandDefaults kDefaults = {
+    .scope = Scope::kShard, .categories = "stream", .group = "stream", .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "xread",

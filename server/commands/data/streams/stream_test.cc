@@ -133,23 +133,6 @@ class StreamHistory {
     }
   }
 
-  void check_old_protocol() {
-    replicas_[0].evaluation.set_protocol_version(kOldestProtocol);
-    const size_t records = records_.size();
-    BOOST_TEST(run(replicas_[0], {"XADD", "t", "*", "f", "v"}).starts_with("-ERR streams are not available"));
-    BOOST_TEST(run(replicas_[0], {"XGROUP", "CREATE", "t", "g", "0", "MKSTREAM"}).starts_with("-ERR streams"));
-    replicas_[0].evaluation.set_protocol_version(first_version(Capability::kStreams));
-    for (const std::vector<std::string_view>& command : std::vector<std::vector<std::string_view>>{
-             {"XADD", "s", "IDMPAUTO", "p", "*", "f", "v"},
-             {"XCFGSET", "s", "IDMP-MAXSIZE", "1"},
-             {"XIDMPRECORD", "s", "p", "m", "1"},
-             {"XNACK", "s", "g", "FAIL", "IDS", "1", "1"},
-             {"XREADGROUP", "GROUP", "g", "c", "CLAIM", "0", "STREAMS", "s", ">"}}) {
-      BOOST_TEST(run(replicas_[0], command).ends_with("upgraded to protocol version 3\r\n"));
-    }
-    BOOST_TEST(records_.size() == records);
-  }
-
  private:
   std::string draw(uint64_t below) { return std::to_string(random_.below(below)); }
   void create_group() { run(replicas_[0], {"XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"}); }
@@ -322,8 +305,6 @@ BOOST_AUTO_TEST_CASE(a_weak_append_after_a_del_does_not_take_the_id_of_a_pending
 BOOST_AUTO_TEST_CASE(claim_finds_a_pending_id_that_is_used_again) {
   for_stream_histories(&StreamHistory::check_reused_ids);
 }
-
-BOOST_AUTO_TEST_CASE(no_stream_is_created_during_a_rolling_upgrade) { StreamHistory(1).check_old_protocol(); }
 
 BOOST_AUTO_TEST_SUITE_END()
 

@@ -67,9 +67,7 @@ bool parse_add(Call& call, AddRequest& request) {
   uint64_t bytes = 0;
   for (const std::string_view field : request.fields) bytes += field.size() + kMaxVarintBytes;
   if (bytes > kMaxValueBytes) return reject_arguments(call, "ERR Elements are too large to be stored");
-  constexpr std::string_view kIdempotent = "XADD with IDMP or IDMPAUTO";
-  if (!request.producer.empty() && !(require_strong(call, kIdempotent) && require_new_stream_state(call, kIdempotent)))
-    return false;
+  if (!request.producer.empty() && !require_strong(call, "XADD with IDMP or IDMPAUTO")) return false;
   if (!request.has_sequence) return true;
   if (*request.id == StreamId()) return reject_arguments(call, "ERR The ID specified in XADD must be greater than 0-0");
   return require_strong(call, "XADD with an ID other than * or <ms>-*");
@@ -113,7 +111,7 @@ void update_idempotency_records(Stream& stream, const AddRequest& request, std::
 
 Outcome xadd(Call& call) {
   AddRequest request;
-  if (!parse_add(call, request) || !require_stream_support(call)) return Outcome::kDone;
+  if (!parse_add(call, request)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
   if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
   if (!stream.exists() && !request.creates_stream) {
@@ -271,7 +269,6 @@ constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
                                        .scope = Scope::kShard,
                                        .categories = "stream",
                                        .group = "stream",
-                                       .protocol = first_version(Capability::kQuorums),
                                        .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kCommands[] = {

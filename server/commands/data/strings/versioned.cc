@@ -74,12 +74,8 @@ bool kv_put_is_conditional(std::span<const std::string_view> args) {
   return args.size() > 3 && same_word(args[3], "ifversion");
 }
 
-constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
-                                       .scope = Scope::kShard,
-                                       .categories = "string",
-                                       .group = "string",
-                                       .complexity = "O(1)",
-                                       .protocol = first_version(Capability::kQuorums)};
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .categories = "string", .group = "string", .complexity = "O(1)"};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "kv.get",

@@ -50,9 +50,9 @@ function problemNode(problem, allWork) {
 }
 
 // Finds the data centres in which no node answers, and separates the effects of that from the other problems.
-function findCut({ entries, missing, upgrading }, { nodes }) {
+function findCut({ entries, missing }, { nodes }) {
   const siteOf = (node) => node.zone?.split("/")[0];
-  const reached = nodes.filter((node) => node.state !== "down" && (upgrading || !missing.includes(node.id)));
+  const reached = nodes.filter((node) => node.state !== "down" && !missing.includes(node.id));
   const lost = nodes.filter((node) => siteOf(node) && !reached.map(siteOf).includes(siteOf(node)));
   const names = lost.map((node) => node.id);
   const effects = entries.filter(({ problem }) => EFFECTS_OF_A_CUT.includes(problem));

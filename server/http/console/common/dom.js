@@ -126,9 +126,8 @@ export function writeOutcome({ applied }) {
 }
 
 // Takes a reply of the whole cluster.
-export function missingNodes({ missing, upgrading }) {
-  const reason = upgrading ? "cannot be asked while a node runs an older release" : "did not answer";
-  return missing.length > 0 && element("small.warn", `Incomplete: ${missing.join(", ")} ${reason}.`);
+export function missingNodes({ missing }) {
+  return missing.length > 0 && element("small.warn", `Incomplete: ${missing.join(", ")} did not answer.`);
 }
 
 // Shows the content that `load` returns, or its error.

@@ -42,17 +42,7 @@ export class Store {
   //   expect    a read of the key, and the result that it must still have
   //   refused   the result by which the first command reports that its own condition has failed
   //   conflict  the message for either failure
-  //   older     commands in place of `run` for a cluster that refuses those until its upgrade ends
-  async apply(edit) {
-    try {
-      await this.#attempt(edit);
-    } catch (error) {
-      if (!edit.older || error.applied !== false || !error.message.includes("all nodes are upgraded")) throw error;
-      await this.#attempt({ ...edit, run: edit.older });
-    }
-  }
-
-  async #attempt({ run, expect, refused, conflict = CHANGED }) {
+  async apply({ run, expect, refused, conflict = CHANGED }) {
     const guard = expect ? { if: [{ command: expect[0], result: expect[1] }] } : { atomic: run.length > 1 };
     try {
       const attempt = callAll(run, { ...this.writing, ...guard });

@@ -88,7 +88,6 @@ const hash = {
   change: (key, row, _, value) => ({
     expect: [["HGET", key, row.field], row.value],
     run: [["HSETEX", key, "KEEPTTL", "FIELDS", 1, row.field, value]],
-    older: [["HSET", key, row.field, value]], // such a cluster has no TTLs of fields to keep
   }),
   expire: (key, row, milliseconds) => ({
     expect: [["HEXISTS", key, row.field], 1],
