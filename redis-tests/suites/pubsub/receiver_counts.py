@@ -76,6 +76,7 @@ def test_the_subscribers_of_a_lost_node_do_not_count(context):
         wait_for(lambda: publisher.call("PUBLISH", "alarm", "x").value == 1, "one is left", DEADLINE_S)
         wait_for_recorded_count(publisher, "PUBLISH", "alarm", 1)
         lost.start()
+        cluster.wait_until_connected()  # or the subscriber could miss the next message, and be closed for that
         subscribe(stack, lost, "SUBSCRIBE", "alarm")
         wait_for(lambda: publisher.call("PUBLISH", "alarm", "x").value == 2, "the new one counts", DEADLINE_S)
         wait_for(lambda: lost.call("PUBLISH", "alarm", "x").value == 2, "the node knows the others", DEADLINE_S)
