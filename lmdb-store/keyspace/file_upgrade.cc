@@ -44,7 +44,7 @@ Result<> upgrade_file(Store& store) {
   if (store.format() == kNewestFormat) return {};
   if (store.has_checksums()) return raise_format_number(store);
   const Result<> done = add_checksums(store);
-  if (done) return done;
+  if (done) return {};
   return Error{done.error().code, "cannot migrate a data file of release 0.1: " + done.error().message};
 }
 

@@ -151,7 +151,7 @@ Result<> check_peer_releases(const Settings& settings) {
 
   log_info(fmt::format("cluster: this directory has protocol version {}; asking the other nodes for theirs", *stored));
   const Result<> checked = ReleaseSurvey(nodes, std::move(*options), settings.shards).run();
-  if (checked) return checked;
+  if (checked) return {};
   return Error{checked.error().code, checked.error().message + ". The data directory is unchanged"};
 }
 

@@ -50,7 +50,7 @@ Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& direc
 }
 
 Result<ProtocolVersion> PeerCompatibility::upgrade_version(const std::string& directory) {
-  const Result<ProtocolVersion> stored = load_version(directory);
+  Result<ProtocolVersion> stored = load_version(directory);
   if (!stored || *stored >= kOldestProtocol) return stored;
   if (Result<> raised = store_version(directory, kOldestProtocol); !raised) return raised.error();
   return kOldestProtocol;
