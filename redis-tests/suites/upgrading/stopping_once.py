@@ -121,6 +121,16 @@ def test_an_upgraded_node_refuses_an_old_peer_and_keeps_serving(context):
         wait_until_holds([node], "LOCAL", expected)
 
 
+def test_a_node_that_started_empty_keeps_serving_once_it_is_a_member(context):
+    cluster, _ = stopped_cluster(context)
+    node = cluster.start()["n2"]
+    cluster["n1"].kill()
+    with OldPeer(cluster["n1"], node, 7):
+        wait_for(lambda: node.log().count("which is too old") > 2 or not node.is_running(), "it refuses", DEADLINE_S)
+        assert node.is_running() and "Empty this node's directory" not in node.log()
+        cluster.wait_until_serves(node)
+
+
 def test_a_crash_at_each_step_of_the_migration(context):
     cluster, expected = stopped_cluster(context, FIRST, "three_nodes_killed")
     node = cluster["n3"]

@@ -152,6 +152,7 @@ void Peers::reload_secrets() {
 
 Result<> Peers::start() {
   if (configured_.seeds.empty()) save_founding();  // a cluster of one node is founded at once
+  if (configured_.seeds.empty() && founding_.state() == Founding::State::kFounded) is_new_ = false;
   Result<std::optional<cluster::ClusterMap>> map = starting_map(node_, founding_.document(), founding_.own());
   if (!map) return map.error();
   const auto is_single = [](const auto& shard) { return shard.second.replicas.size() == 1; };
@@ -308,6 +309,7 @@ void Peers::take_version(unsigned node, std::span<const std::string_view> words)
 
 // Until the link is shared, other workers lose their messages to the node.
 void Peers::accept_peer(unsigned node) {
+  is_new_ = false;
   links_->share(states_.names()[node]);
   states_.set_connected(node, true);
   clock_guard_.peer_connected(node);

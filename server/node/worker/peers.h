@@ -79,7 +79,7 @@ class Peers {
   bool is_fenced(unsigned node);
   // See PeerLinks::take_large_message().
   SharedBytes take_large_message() { return links_->take_large_message(); }
-  // Resets the link. A node that has started empty also exits, because it would never become a member.
+  // Resets the link. A new node also exits, because it would never become a member.
   void refuse_old_release(const std::string& name, ProtocolVersion supported);
   // Resets the link.
   void reject_message(unsigned node, const Error& error);
@@ -111,7 +111,7 @@ class Peers {
   const cluster::Nodes configured_;
   cluster::Nodes nodes_;  // as of the cluster map
   PeerStates& states_;
-  const bool is_new_;   // the directory had no identity at the start
+  bool is_new_;         // it has started empty, and has neither founded a cluster nor connected to a peer
   bool founds_ = true;  // false if it started with a stored map
   cluster::Founding founding_;
   cluster::Founding::State state_;  // as it was last acted on
