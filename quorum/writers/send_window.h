@@ -2,7 +2,8 @@
 // forwarded commands share the link, so they never queue behind more than that.
 //
 // One transmission at a time is timed until the peer confirms it. The window grows only by what such a sample has
-// shown, and shrinks only after a late confirmation. So an idle link keeps its window for the next burst.
+// shown, and shrinks only after a late confirmation. So an idle link keeps its window for the next burst. A LinkSpeed
+// would forget it, and peers confirm too rarely for a slow start with each burst.
 #pragma once
 
 #include <algorithm>

@@ -7,6 +7,8 @@
 #include <cstdint>
 #include <utility>
 
+#include "base/link_speed.h"
+
 namespace capstan {
 
 // After a run has returned, a connection's next one is half as large. That isolates a request that cannot be part of a
@@ -44,22 +46,21 @@ class RunPace {
   // `bytes` is 0 for a read.
   void note_reply(size_t bytes) {
     expected_bytes_ = std::max(bytes, expected_bytes_ * 7 / 8);
-    new_bytes_ += bytes;
+    speed_.note_arrival(bytes);
+    has_arrivals_ |= bytes != 0;
   }
-  // Updates the moving average of the bytes per period. Call it after a batch of replies.
+  // Call it after a batch of replies.
   void measure(int64_t period_ms, int64_t now_ms) {
-    if (new_bytes_ == 0) return;
-    const auto period = static_cast<size_t>(period_ms);
-    const auto passed = static_cast<size_t>(now_ms - std::exchange(measured_ms_, now_ms));
-    bytes_per_period_ = (bytes_per_period_ + std::exchange(new_bytes_, 0)) * period / (period + passed + 1);
+    if (!std::exchange(has_arrivals_, false)) return;
+    speed_.advance(now_ms - std::exchange(measured_ms_, now_ms) + 1, period_ms);
   }
-  size_t bytes_per_period() const { return bytes_per_period_; }
+  size_t bytes_per_period() const { return speed_.bytes(); }
   size_t requests_in(size_t bytes) const { return bytes / (expected_bytes_ + 1); }
 
  private:
   size_t expected_bytes_ = 0;
-  size_t new_bytes_ = 0;  // since measured_ms_
-  size_t bytes_per_period_ = 0;
+  LinkSpeed speed_;
+  bool has_arrivals_ = false;  // since measured_ms_
   int64_t measured_ms_ = 0;
 };
 

@@ -79,8 +79,7 @@ bool ReplyWindow::has_arrived(Destination at, uint64_t total) const {
 bool ReplyWindow::exceeds_pace(const Task& task) const {
   const size_t burst_bytes = task.deadline.is_short() ? kBurstBytes / 2 : kBurstBytes;
   const auto found = paces_.find(ClientShard(task));
-  return found != paces_.end() && found->second.under_way >= burst_bytes + found->second.arrived_lately &&
-         task.writes();
+  return found != paces_.end() && found->second.under_way >= burst_bytes + found->second.speed.bytes() && task.writes();
 }
 
 ReplyWindow::PacedEntry ReplyWindow::pace(const ClientShard& key, size_t bytes) {
@@ -100,8 +99,10 @@ uint64_t ReplyWindow::committed(unsigned node, PacedEntry entry) {
 }
 
 void ReplyWindow::age_paces() {
-  for (auto& [key, counts] : paces_) counts.arrived_lately = counts.arrived_lately * 4 / 5;
-  absl::erase_if(paces_, [](const auto& each) { return each.second.under_way + each.second.arrived_lately == 0; });
+  constexpr int64_t kTickMs = 100;
+  constexpr int64_t kPeriodMs = 400;
+  for (auto& [key, counts] : paces_) counts.speed.advance(kTickMs, kPeriodMs);
+  absl::erase_if(paces_, [](const auto& each) { return each.second.under_way + each.second.speed.bytes() == 0; });
 }
 
 // A task that exceeds its pace waits for its link too, because acknowledgements end its wait.

@@ -17,6 +17,7 @@
 #include <map>
 #include <memory>
 
+#include "base/link_speed.h"
 #include "server/execution/task.h"
 #include "server/memory/waiting_line.h"
 
@@ -56,11 +57,14 @@ class ReplyWindow {
 
   struct Pace {
     size_t under_way = 0;
-    size_t arrived_lately = 0;
+    LinkSpeed speed;
   };
   struct Arrive {
     size_t bytes;
-    void operator()(Pace* pace) const { *pace = {pace->under_way - bytes, pace->arrived_lately + bytes}; }
+    void operator()(Pace* pace) const {
+      pace->under_way -= bytes;
+      pace->speed.note_arrival(bytes);
+    }
   };
   // Counts a Raft entry as under way until it is destroyed.
   using PacedEntry = std::unique_ptr<Pace, Arrive>;

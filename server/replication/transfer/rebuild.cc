@@ -1,7 +1,6 @@
 #include "server/replication/transfer/rebuild.h"
 
 #include <algorithm>
-#include <cmath>
 #include <utility>
 
 #include "base/bytes.h"
@@ -43,9 +42,7 @@ void Rebuild::release_source(resp::OutputBuffer& out) const {
   begin(message, shard_, kAskEnd, rebuild_);
 }
 
-uint64_t Rebuild::window_bytes() const {
-  return std::min(kMinWindowBytes + static_cast<uint64_t>(stream_->recent_bytes), max_window_bytes_);
-}
+uint64_t Rebuild::window_bytes() const { return std::min(kMinWindowBytes + stream_->speed.bytes(), max_window_bytes_); }
 
 bool Rebuild::may_plan_batch() const {
   if (!stream_ || question_ || !buckets_ || buckets_->is_planned()) return false;
@@ -115,9 +112,8 @@ Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_m
 
 void Rebuild::note_streamed(uint64_t bytes, uint64_t done, int64_t now_ms) {
   Stream& stream = *stream_;
-  const auto idle_ms = static_cast<double>(now_ms - std::exchange(stream.received_ms, now_ms));
-  stream.recent_bytes *= std::exp(-idle_ms / static_cast<double>(2 * round_trip_ms_ + 1));
-  stream.recent_bytes += static_cast<double>(bytes);
+  stream.speed.advance(now_ms - std::exchange(stream.received_ms, now_ms), 2 * round_trip_ms_ + 1);
+  stream.speed.note_arrival(bytes);
   stream.bytes += bytes;
   ++stream.unconfirmed;
   if (done == 0) return;

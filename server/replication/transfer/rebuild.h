@@ -21,6 +21,7 @@
 
 #include "base/hlc.h"
 #include "base/ids.h"
+#include "base/link_speed.h"
 #include "base/result.h"
 #include "cluster/net/words.h"
 #include "consensus/log.h"
@@ -97,7 +98,7 @@ class Rebuild {
     int64_t began_ms = 0;
     int64_t received_ms = 0;
     uint64_t bytes = 0;
-    double recent_bytes = 0;   // of about two round trips
+    LinkSpeed speed = {};      // for two round trips
     uint64_t unconfirmed = 0;  // pieces
     std::optional<CatchUpProgress> progress = {};
   };
