@@ -376,9 +376,7 @@ template <typename Run>
   std::unique_ptr<CommandState> state;
   resp::OutputBuffer& out = connection.begin_reply();
   resp::Writer writer(out, session.protocol, connection.max_reply_bytes());
-  Call call = host_.turn().make_call(spec, words, session.database, writer, &state);
-  call.confined = session.is_confined();
-  call.no_touch = session.no_touch;
+  Call call = host_.turn().make_call(spec, words, session.database, session.options(), writer, &state);
   const size_t before = out.size();
   CommandResult result = run(call);
   if (!result.replied()) [[unlikely]] {
@@ -410,7 +408,7 @@ std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Reque
   OwnedArguments arguments(words);
   connection.add_outstanding_bytes(arguments.bytes());
   std::unique_ptr<Task> task = make_task(origin, shard, request.consistency, *request.spec, std::move(arguments));
-  if (origin.confined) connection.session.host.redirector().narrow(*task);
+  if (origin.options.confined) connection.session.host.redirector().narrow(*task);
   if (may_block(*request.spec, words)) {  // later commands must not take effect before it
     connection.session.set(kStalled);
     task->on_done = answer_blocking;
@@ -573,7 +571,7 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
   Session& session = connection.session;
   session.reply_address = {host_.index(), part, session.id, place};
   resp::Writer writer(out, session.protocol);
-  Call call = host_.turn().make_call(spec, words, session.database, writer, nullptr);
+  Call call = host_.turn().make_call(spec, words, session.database, session.options(), writer, nullptr);
   call.session = &session;
   call.node = host_.shared().node();
   const RunningCommandScope running(spec);
@@ -640,8 +638,8 @@ void Dispatcher::start_queued(Connection& connection, std::unique_ptr<Task> task
 
 void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts,
                          RequestOrigin origin) {
-  if (host_.redirector().scans_all_shards(connection.session, *request.spec)) origin.confined = false;
-  if (origin.confined) host_.redirector().narrow(*request.spec, parts);
+  if (host_.redirector().scans_all_shards(connection.session, *request.spec)) origin.options.confined = false;
+  if (origin.options.confined) host_.redirector().narrow(*request.spec, parts);
   if (parts.empty()) {
     resp::OutputBuffer out;
     Router::reply_without_shards(*request.spec, resp::Writer(out, origin.protocol));

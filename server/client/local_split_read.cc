@@ -32,8 +32,7 @@ bool read_across_own_shards(Session& session, const CommandSpec& spec, Router::W
     const std::string_view one_key[] = {words[0], words[i + 1]};
     part.clear();
     resp::Writer writer(part, session.protocol, max_bytes);
-    Call call = host.turn().make_call(spec, one_key, session.database, writer, nullptr);
-    call.no_touch = session.no_touch;
+    Call call = host.turn().make_call(spec, one_key, session.database, session.options(), writer, nullptr);
     const TaskOutcome outcome = executor.run(*shards[i], call, strong, session.id).outcome;
     const size_t bytes = out.size() - before + part.size();
     if (outcome != TaskOutcome::kDone || part.view().starts_with('-') || bytes > max_bytes ||

@@ -99,7 +99,7 @@ bool Redirector::scans_once(const CommandSpec& spec, const Consistency& consiste
 // A cluster client sends the same request to every master, so each node's reply is remembered separately.
 void Redirector::narrow(Task& task) const {
   if (!scans_once(*task.spec, task.consistency)) return;
-  task.confined = false;
+  task.options.confined = false;
   if (const auto& cluster = context_.settings().cluster) task.consistency.id->client += '\0' + cluster->me;
   task.spanning.edit().covered_slots = std::make_unique<std::vector<SlotRange>>();
   for (const ShardId shard : context_.slot_table().ids()) {

@@ -36,7 +36,7 @@ void submit_scan_step(ClientHost& host, std::unique_ptr<Task> task, bool redirec
 
 void submit_scan(ClientHost& host, std::unique_ptr<Task> task) {
   auto scan = std::make_unique<ScanAcrossShards>(task->words());
-  const bool redirects = task->confined;
+  const bool redirects = task->options.confined;
   submit_scan_step(host, std::move(task), redirects, std::move(scan));
 }
 

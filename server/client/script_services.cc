@@ -107,7 +107,7 @@ ScriptHost::FutureReply ScriptServices::run_without_client(Call& call) {
   session.database = call.database;
   session.wrote_alone = true;  // so WAIT counts no replica: the script's writes have not committed
   session.protocol = call.reply().protocol();
-  session.listener = call.confined ? ListenerKind::kRedirect : ListenerKind::kPlain;
+  session.listener = call.options.confined ? ListenerKind::kRedirect : ListenerKind::kPlain;
   const Outcome outcome =
       host_.dispatcher().run_on_connection(*connection_, *call.spec, call.args, call.reply().out(), ++last_place_);
   if (outcome == Outcome::kDone) return nullptr;

@@ -17,9 +17,8 @@ RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
           .database = database,
           .protocol = protocol,
           .max_reply_bytes = connection.max_reply_bytes(),
-          .confined = is_confined(),
+          .options = options(),
           .wrote_weakly = wrote_alone,
-          .no_touch = no_touch,
           .tracks_keys = has(kTracking),
           .arrived_ms = connection.arrived_ms()};
 }

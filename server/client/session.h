@@ -106,6 +106,7 @@ class Session {
   bool is_confined() const { return listener == ListenerKind::kRedirect; }
   // Whether CLUSTER sends its clients to this port: the redirect port, or the plain port of a node without one.
   bool is_on_port_of_cluster_clients() const;
+  RequestOptions options() const { return {.confined = is_confined(), .no_touch = no_touch}; }
   RequestOrigin origin(uint64_t place, uint32_t part = 0) const;
 
   std::unique_ptr<BlockedCommand> blocked;

@@ -122,9 +122,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   std::unique_ptr<CommandState> state;
   scratch_.clear();
   resp::Writer writer = command.reply_writer(scratch_);
-  Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
-  call.confined = command.confined;
-  call.no_touch = command.no_touch;
+  Call call = host_.turn.make_call(*command.spec, arguments, command.database, command.options, writer, &state);
   call.reply_route = kThroughTask | kToOtherWorker;
   Stopwatch watch;
   CommandResult result = run(shard, call, command.consistency, command.reply_to.client);
@@ -403,7 +401,7 @@ bool Executor::lacks_earlier_writes(const Task& task) const {
   // A flush must also remove what the node's other connections have written.
   const bool is_flush = task.spans && !task.remote && task.as<OwnedArguments>() && task.spec->is(kSpansKeyspace);
   return (task.wrote_weakly || task.consistency.session || is_flush) && !task.spanning->earlier_writes &&
-         task.level() == Level::kStrong && host_.turn.settings().cluster && !task.confined &&
+         task.level() == Level::kStrong && host_.turn.settings().cluster && !task.options.confined &&
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
 }
 

@@ -65,9 +65,10 @@ class TurnContext {
   }
   void end() { begun_ = false; }
 
-  // A call without a command. The shard that runs it sets its evaluation.
-  Call make_call(resp::Writer& writer) {
-    return {.now_ms = now_ms(),
+  // A call without a command, from which the other overloads start. The shard that runs it sets its evaluation.
+  Call make_call(RequestOptions options, resp::Writer& writer) {
+    return {.options = options,
+            .now_ms = now_ms(),
             .writer = &writer,
             .max_string_bytes = settings_->proto_max_bulk_bytes,
             .router = &router_,
@@ -78,8 +79,8 @@ class TurnContext {
   }
   // `state` is nullptr if the command must finish in one go.
   Call make_call(const CommandSpec& spec, std::span<const std::string_view> words, Database database,
-                 resp::Writer& writer, std::unique_ptr<CommandState>* state) {
-    Call call = make_call(writer);
+                 RequestOptions options, resp::Writer& writer, std::unique_ptr<CommandState>* state) {
+    Call call = make_call(options, writer);
     call.spec = &spec;
     call.args = words;
     call.database = database;
@@ -89,9 +90,7 @@ class TurnContext {
   // The call for a command of the task's transaction or script.
   Call make_call(const Task& task, const CommandSpec& spec, std::span<const std::string_view> words, Database database,
                  resp::Writer& writer) {
-    Call call = make_call(spec, words, database, writer, nullptr);
-    call.confined = task.confined;
-    call.no_touch = task.no_touch;
+    Call call = make_call(spec, words, database, task.options, writer, nullptr);
     call.caller = task.caller.get();
     call.client = task.reply_to.client;
     call.importer = task.consistency.importer;

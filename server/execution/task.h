@@ -25,6 +25,7 @@
 #include "server/table/level.h"
 #include "server/table/once.h"
 #include "server/table/owned_arguments.h"
+#include "server/table/request_options.h"
 #include "server/table/router.h"
 
 namespace capstan {
@@ -46,9 +47,8 @@ struct RequestOrigin {
   Database database = 0;
   resp::Protocol protocol = resp::Protocol::kResp2;
   size_t max_reply_bytes = resp::Writer::kNoLimit;
-  bool confined = false;      // to one shard, as on the redirect port
+  RequestOptions options = {};
   bool wrote_weakly = false;  // the connection has made weak writes
-  bool no_touch = false;      // CLIENT NO-TOUCH: the request does not count as a use of its keys
   bool tracks_keys = false;   // CLIENT TRACKING: STRONG reads go to the leader, which invalidates their keys
   bool needs_leader = false;  // the dispatcher has decided against reading at this follower
   bool was_queued = false;    // at its connection, where later requests may have passed it
@@ -347,7 +347,7 @@ inline std::unique_ptr<Task> make_task(const RequestOrigin& origin, ShardId shar
   auto task = std::make_unique_for_overwrite<Task>();
   static_cast<RequestOrigin&>(*task) = origin;
   task->shard = shard;
-  if (lifts_confinement(consistency, spec)) task->confined = false;
+  if (lifts_confinement(consistency, spec)) task->options.confined = false;
   task->consistency = std::move(consistency);
   task->spec = &spec;
   task->payload = std::move(payload);

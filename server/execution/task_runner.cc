@@ -142,8 +142,8 @@ CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer
 CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::OutputBuffer& out) {
   BranchRequest& request = *task.branch_request();
   resp::Writer unused = task.reply_writer(out);
-  Participant::Environment environment{host_.turn.make_call(unused), host_.turn.monotonic_now_ms(),
-                                       host_.turn.settings().max_clock_skew_ms};
+  Participant::Environment environment{host_.turn.make_call(request.header.options, unused),
+                                       host_.turn.monotonic_now_ms(), host_.turn.settings().max_clock_skew_ms};
   environment.hands_over_slots = gate_.hands_over(shard.id());
   environment.applies_bulk_writes = shard.lock_gate().intents().may_exist() && shard.bulk_applier().makes_progress();
   environment.call.importer = task.consistency.importer;
@@ -186,7 +186,7 @@ CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBu
   }
   resp::Writer writer = task.reply_writer(out);
   const CommandSpec& ending = task.blocking->unblock == Unblock::kWithError ? kEndWithError : kEndAsTimeout;
-  Call call = host_.turn.make_call(ending, task.words(), task.database, writer, nullptr);
+  Call call = host_.turn.make_call(ending, task.words(), task.database, task.options, writer, nullptr);
   call.once = &*task.consistency.id;
   return run_and_notify(shard, call, task.consistency, true);
 }
@@ -233,7 +233,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
     evaluation.set_active_protocol(host_.turn.active_protocol());
     evaluation.notifier().set_classes(wanted_events_ & ~static_cast<uint32_t>(EventClass::kNewKey));
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
-      Call call = host_.turn.make_call(spec, words, database, writer, nullptr);
+      Call call = host_.turn.make_call(spec, words, database, task.options, writer, nullptr);
       call.evaluation = &evaluation;
       call.memory_rules = nullptr;  // a blind write has nothing but its arguments
       call.translate(map);

@@ -110,7 +110,8 @@ Result<Outcome> TransactionRunner::attempt(uint32_t flags, absl::FunctionRef<voi
     evaluate();
   } else {
     const auto run_command = [this](Call& call) { return shard_transaction_.run(call); };
-    const ScriptReach reach = script_reach(shard_transaction_.evaluation(), task_.invokes_script(), task_.confined);
+    const ScriptReach reach =
+        script_reach(shard_transaction_.evaluation(), task_.invokes_script(), task_.options.confined);
     outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command, reach}, evaluate);
   }
   if (is_large_ && outcome && *outcome == Outcome::kDone) outcome = Outcome::kSpan;

@@ -84,7 +84,7 @@ bool CommandGateway::may_store_edits(std::string_view name) {
 }
 
 bool CommandGateway::may_leave_shard() const {
-  return shard_->reach.in_transaction ? !script_.confined : shard_->reach.other_shards;
+  return shard_->reach.in_transaction ? !script_.options.confined : shard_->reach.other_shards;
 }
 
 // Returns the error, or nothing if the script may run the command.

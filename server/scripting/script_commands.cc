@@ -21,7 +21,7 @@ Result<const Callable*> compile_and_store(Call& call, std::string_view source) {
   const bool may_write = (call.spec->flags & kWrite) != 0 || call.eval().log().agreed();
   if (!script || !may_write || store.has_script(sha)) return script;
   store.add_script(sha, source);
-  if (script_reach(call.eval(), call.spec->is(kInvokesScript), call.confined).other_shards)
+  if (script_reach(call.eval(), call.spec->is(kInvokesScript), call.options.confined).other_shards)
     call.scripts->host().spread_script(source);
   return script;
 }

@@ -12,6 +12,7 @@
 #include "resp/writer.h"
 #include "server/eval/evaluation.h"
 #include "server/table/command.h"
+#include "server/table/request_options.h"
 
 namespace capstan {
 
@@ -74,6 +75,7 @@ enum ReplyRoute : uint8_t {
   kJoined = 1 << 6,         // it is joined with the command's replies from other shards
 };
 
+// TurnContext::make_call() makes the calls that the server runs.
 struct Call {
   const CommandSpec* spec = nullptr;
   // args[0] is the command's name as the client wrote it.
@@ -82,8 +84,7 @@ struct Call {
   Database database = 0;
   std::optional<Database> translated_from = {};
   bool from_script = false;
-  bool confined = false;       // RequestOrigin::confined
-  bool no_touch = false;       // RequestOrigin::no_touch
+  RequestOptions options = {};
   bool denies_oom = false;     // of a script's command: the script has not written yet, and must not on a full shard
   uint8_t reply_route = 0;     // ReplyRoute
   bool can_postpone = true;    // its evaluation may be dropped and repeated for the sake of memory
@@ -123,7 +124,7 @@ struct Call {
   std::unique_ptr<CommandState>* slicing_state() const { return state != nullptr ? state : nested_state; }
   resp::Writer& reply() { return *writer; }
   Evaluation& eval() { return *evaluation; }
-  bool reaches_other_shards() const { return evaluation->branch() != nullptr && !confined; }
+  bool reaches_other_shards() const { return evaluation->branch() != nullptr && !options.confined; }
   KeyRef key(size_t index) const { return KeyRef(database, args[index]); }
   Database selected_database() const { return translated_from.value_or(database); }
   // It may be repeated.

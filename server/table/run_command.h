@@ -19,7 +19,7 @@ inline constexpr std::string_view kCorruptError =
 inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   ConflictResolver& conflicts = call.eval().conflicts();
   conflicts.begin_command(call.resolve_rules);
-  if (call.no_touch) [[unlikely]]
+  if (call.options.no_touch) [[unlikely]]
     call.eval().lookups().without_use();
   call.eval().effects().expect_arguments(call.args.size());
   const size_t reply_start = call.reply().position();

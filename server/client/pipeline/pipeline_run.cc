@@ -54,8 +54,8 @@ bool merge_options(Consistency& merged, const Consistency& added) {
 bool are_alike(const Task& first, const Task& other) {
   return first.consistency.timeout_ms == other.consistency.timeout_ms &&
          first.consistency.has_default_timeout == other.consistency.has_default_timeout &&
-         first.protocol == other.protocol && first.no_touch == other.no_touch && first.caller == other.caller &&
-         first.tracks_keys == other.tracks_keys;
+         first.protocol == other.protocol && first.options.for_branches() == other.options.for_branches() &&
+         first.caller == other.caller && first.tracks_keys == other.tracks_keys;
 }
 
 bool has_all_leaders(const Pipeline::Request& request, ClientHost& host) {
@@ -102,12 +102,13 @@ bool PipelineRun::takes(const Task& task, ClientHost& host) {
   const Consistency& options = task.consistency;
   if (options.level != Level::kStrong || options.importer != 0 || options.trace.sampled) return false;
   // A scan takes no locks, so it cannot be a part of a request that is atomic.
-  if (is_single && is_quick_scan(*task.spec)) return !task.confined && !task.consistency.id;
+  if (is_single && is_quick_scan(*task.spec)) return !task.options.confined && !task.consistency.id;
   bool all = true;
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
     all &= is_publication(spec) || fits_run(spec, words);
     // At the run's home, a script could use other shards.
-    all &= !task.confined || !spec.is(kInvokesScript) || script_stays_in_one_shard(task, spec, words, host.router());
+    all &= !task.options.confined || !spec.is(kInvokesScript) ||
+           script_stays_in_one_shard(task, spec, words, host.router());
   });
   return all;
 }
@@ -162,7 +163,7 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host) {
   options.has_default_timeout = last.consistency.has_default_timeout;
   auto run =
       std::make_unique<Task>(Task{last, choose_home(host, last.shard), std::move(options), nullptr, std::move(all)});
-  run->confined = false;
+  run->options.confined = false;
   run->arrived_ms = requests[0].task->arrived_ms;
   run->max_reply_bytes = std::min(run->max_reply_bytes, kMaxBatchReplyBytes);
   run->spans = true;

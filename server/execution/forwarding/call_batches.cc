@@ -59,7 +59,7 @@ void write_call_head(const PlainCall& call, FieldWriter& fields) {
   fields.u8(static_cast<uint8_t>(call.consistency.level));
   fields.u8(static_cast<uint8_t>(call.origin.protocol));
   fields.u8(call.origin.database);
-  fields.u8((call.origin.no_touch ? kBatchNoTouch : 0) | (call.ticket.number != 0 ? kBatchHasTickets : 0) |
+  fields.u8((call.origin.options.no_touch ? kBatchNoTouch : 0) | (call.ticket.number != 0 ? kBatchHasTickets : 0) |
             (call.consistency.has_default_timeout ? kBatchHasDefaultTimeout : 0) |
             (call.consistency.read_use == ReadUse::kOptional ? kBatchHasOptionalRead : 0));
   fields.varint(static_cast<uint64_t>(call.consistency.timeout_ms));
@@ -114,7 +114,7 @@ bool batch_call(uint64_t id, const Task& task, MessageBuffer& out) {
   Encoder item = out.add_item(kCallsMessage, task.shard, [&](Encoder& head) {
     write_call_head(call, fields);
     if (!has_options) return fields.move_to(head);
-    fields.u8(task.confined || !task.invokes_script() ? 1 : 0);
+    fields.u8(task.options.confined || !task.invokes_script() ? 1 : 0);
     for (const Quorum& quorum : {task.consistency.write, task.consistency.read}) {
       fields.u8(static_cast<uint8_t>(quorum.kind));
       fields.varint(quorum.number);
@@ -141,7 +141,7 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
   const uint8_t protocol = head.u8();
   origin_.database = head.u8();
   const uint8_t flags = head.u8();
-  origin_.no_touch = (flags & kBatchNoTouch) != 0;
+  origin_.options.no_touch = (flags & kBatchNoTouch) != 0;
   consistency_.has_default_timeout = (flags & kBatchHasDefaultTimeout) != 0;
   if ((flags & kBatchHasOptionalRead) != 0) consistency_.read_use = ReadUse::kOptional;
   consistency_.timeout_ms = static_cast<int64_t>(head.varint());
@@ -152,7 +152,7 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
     if (ticket_.term == 0 || level != static_cast<uint8_t>(Level::kStrong)) head.fail();
   }
   has_options_ = head.remaining() > 0;
-  origin_.confined = !has_options_ || head.u8() != 0;
+  origin_.options.confined = !has_options_ || head.u8() != 0;
   if (has_options_) {
     consistency_.write = read_batch_quorum(head);
     consistency_.read = read_batch_quorum(head);

@@ -170,7 +170,7 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
   }
   if (task.consistency.read_use == ReadUse::kOptional) message.word(kOptionalRead);
   if (task.max_reply_bytes != resp::Writer::kNoLimit) write_fields(message, kMaxReply, task.max_reply_bytes);
-  if (task.no_touch) message.word(kNoTouch);
+  if (task.options.no_touch) message.word(kNoTouch);
   if (task.consistency.has_default_timeout) message.word(kDefaultTimeout);
   if (task.consistency.trace.sampled) write_fields(message, kTraceOption, task.consistency.trace.traceparent());
   if (task.freshness.chain != 0) write_fields(message, kChain, task.freshness.chain);
@@ -182,9 +182,9 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
 }
 
 void write_spanning_options(MessageWriter& message, const Task& task) {
-  if (task.spans || (!task.confined && task.invokes_script())) {
+  if (task.spans || (!task.options.confined && task.invokes_script())) {
     message.word(kReach);
-    message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
+    message.number((task.options.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
                    (task.spanning->tentative ? kTentative : 0U) | (task.is_run() ? kIsRun : 0U) |
                    (task.spans && task.blocking->unblock == Unblock::kWithError ? kEndsWithError : 0U) |
                    (task.spans && task.tracks_keys ? kTracksKeys : 0U));
@@ -207,7 +207,7 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
 bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) {
   if (kind == kReach) {
     const auto flags = words.number<unsigned>();
-    task.confined = (flags & kOtherShards) == 0;
+    task.options.confined = (flags & kOtherShards) == 0;
     task.spans = (flags & kSpansShards) != 0;
     if ((flags & kIsRun) != 0) task.payload = Run();
     if ((flags & kTentative) != 0) task.spanning.edit().tentative = true;
@@ -236,7 +236,7 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
 
 bool read_branch(WordReader& words, Task& task) {
   task.payload = std::make_unique<BranchRequest>(words.value<BranchRequest>());
-  task.confined = false;
+  task.options.confined = false;
   return true;
 }
 
@@ -327,7 +327,7 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
   } else if (kind == kMaxReply) {
     task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
   } else if (kind == kNoTouch) {
-    task.no_touch = true;
+    task.options.no_touch = true;
   } else if (kind == kDefaultTimeout) {
     task.consistency.has_default_timeout = true;
   } else if (kind == kTraceOption) {
@@ -418,7 +418,7 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
   if (words.next() != kCallMessage || words.next() != kVersion) return malformed("call: its version is not 1");
   auto task = std::make_unique<Task>();
   task->remote.emplace();
-  task->confined = true;
+  task->options.confined = true;
   task->reply_to.place = words.number<uint64_t>();
   task->reply_to.client = words.number<uint64_t>();
   task->shard = words.number<ShardId>();

@@ -287,7 +287,7 @@ BOOST_AUTO_TEST_CASE(a_batch_carries_what_single_calls_do) {
   MessageBuffer answers;
   const Clock seen{{LogId{1}, 2}};
   for (uint64_t id = 0; id < sent.size(); ++id) {
-    sent[id].no_touch = true;
+    sent[id].options.no_touch = true;
     sent[id].max_reply_bytes = 999;
     sent[id].consistency.level = Level::kLocal;
     sent[id].reply_to.client += id;
@@ -297,7 +297,7 @@ BOOST_AUTO_TEST_CASE(a_batch_carries_what_single_calls_do) {
   CallBatchReader reader(message.view());
   for (uint64_t id = 0; id < sent.size(); ++id) {
     const std::unique_ptr<Task> task = reader.next();
-    BOOST_REQUIRE(task != nullptr && task->remote && task->confined);
+    BOOST_REQUIRE(task != nullptr && task->remote && task->options.confined);
     resp::OutputBuffer expected;
     resp::OutputBuffer found;
     encode_call(id, sent[id], 0, expected);

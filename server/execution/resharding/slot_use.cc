@@ -44,7 +44,7 @@ Result<Router::Route> route_of(const Task& task, const Router& router) {
   });
   for (const WatchedKey& key : task.watched_keys()) route.add_key(key.name);
   if (!follows_keys) return Router::Route{task.shard};
-  return route.route(task.confined ? Router::Reach::kOneShard : Router::Reach::kStrong);
+  return route.route(task.options.confined ? Router::Reach::kOneShard : Router::Reach::kStrong);
 }
 
 }  // namespace capstan

@@ -82,7 +82,7 @@ BOOST_AUTO_TEST_CASE(a_task_follows_its_keys) {
   BOOST_TEST(route_text(*command({"mget", "a", "c"})) == "1 spans");
   BOOST_TEST(route_text(*multi({{"incr", "a"}}, {{0, "b"}})) == "2 spans");
   const std::unique_ptr<Task> confined = command({"rename", "a", "c"});
-  confined->confined = true;
+  confined->options.confined = true;
   BOOST_TEST(route_text(*confined) == kCrossSlotError);
 }
 

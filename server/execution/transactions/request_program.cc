@@ -309,7 +309,7 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call, uint
   OpenBranch* const home = may_run(*call.spec) ? host_.enter_home() : nullptr;
   if (home == nullptr) return Outcome::kWait;
   call.resolve_rules = &turn_.settings().resolutions;  // the settings may have been replaced during a pause
-  const bool at_home = call.confined || router_.only_shard(*call.spec, call.args, home_.id()) == home_.id();
+  const bool at_home = call.options.confined || router_.only_shard(*call.spec, call.args, home_.id()) == home_.id();
   if (at_home && needs_min_replicas(*call.spec) && home_.lacks_min_replicas()) {
     host_.fail(kNoReplicasError);  // as at any other shard, so that no part of the script takes effect
     return Outcome::kWait;

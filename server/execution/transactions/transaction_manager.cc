@@ -170,7 +170,7 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   header.is_run = task.is_run();
   CHECK(batch.requests.back()->task->is_run() == header.is_run, "runs rule 6: runs merge only with runs");
   header.is_batch = batch.requests.size() > 1 || header.is_run;
-  header.no_touch = task.no_touch;
+  header.options = task.options.for_branches();
   header.in_slices = batch.requests[0]->disturbances < kMaxDisturbances;
   if (!header.is_batch || (header.is_run && task.tracks_keys)) {
     header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);

@@ -49,8 +49,8 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   request.writes = task.writes();
   if (task.spanning->decided) return;  // it takes no locks
   request.weight = batch_weight(task, router);
-  request.may_batch =
-      !task.no_touch && !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();
+  request.may_batch = task.options.for_branches() == RequestOptions() && !consistency.needs_task() &&
+                      !consistency.write.is_set() && !consistency.read.is_set();
   // NOLOOP needs the writer, and a run's scripts their reader.
   request.may_batch &= !(task.tracks_keys && (request.writes || task.is_run()));
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {

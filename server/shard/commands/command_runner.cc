@@ -256,7 +256,7 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
   if (*call.state == nullptr && !call.eval().rows().reads_at_once()) parts_.cold.begin();
   call.eval().rows().read_at_once(true);
   const ScriptShard shard{parts_.shard.id, run_command,
-                          script_reach(call.eval(), call.spec->is(kInvokesScript), call.confined)};
+                          script_reach(call.eval(), call.spec->is(kInvokesScript), call.options.confined)};
   const Result<Outcome> outcome = call.scripts->attempt(*call.state, shard, run_script);
   call.eval().rows().read_at_once(false);
   const bool is_complete = outcome && *outcome == Outcome::kDone;

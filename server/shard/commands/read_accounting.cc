@@ -8,7 +8,7 @@ namespace capstan {
 // A key that changes counts as used when the record is applied.
 void ReadAccounting::update_ranks(Call& call, bool tells_leader) {
   const bool used = call.eval().lookups().take_use();
-  if ((call.spec->flags & kScripting) != 0 || (!used && !call.no_touch)) return;
+  if ((call.spec->flags & kScripting) != 0 || (!used && !call.options.no_touch)) return;
   for_each_key(*call.spec, call.args, [&](size_t i) {
     if (call.eval().effects().find(call.database, call.args[i]) == nullptr) {
       if (used && catalog_.counts_reads()) catalog_.note_read(call.key(i));

@@ -16,7 +16,7 @@ class ReadAccounting {
   void count(Call& call, bool at_follower = false) {
     ++stats_.commands;
     const LookupCounts lookups = call.eval().lookups().take();
-    if (catalog_.counts_reads() || call.no_touch || at_follower) [[unlikely]]
+    if (catalog_.counts_reads() || call.options.no_touch || at_follower) [[unlikely]]
       update_ranks(call, at_follower && lookups.hits > 0);
     // The commands of a script count for themselves.
     if ((call.spec->flags & (kReadonly | kScripting)) != kReadonly) return;

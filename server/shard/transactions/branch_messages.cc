@@ -83,7 +83,7 @@ void encode_header(const TransactionHeader& header, Encoder& out) {
   out.bytes(header.client_node);
   out.varint(header.client);
   out.varint(header.table_epoch);
-  out.u8((header.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0) |
+  out.u8((header.options.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0) |
          (header.in_slices ? kHeaderInSlices : 0));
 }
 
@@ -97,7 +97,7 @@ TransactionHeader decode_header(Decoder& in) {
                            .client = in.varint(),
                            .table_epoch = in.varint()};
   const uint8_t flags = in.u8();
-  header.no_touch = (flags & kHeaderNoTouch) != 0;
+  header.options.no_touch = (flags & kHeaderNoTouch) != 0;
   header.is_run = (flags & kHeaderIsRun) != 0;
   header.in_slices = (flags & kHeaderInSlices) != 0;
   if (header.is_run && (flags & kHeaderIsRun) != kHeaderIsRun) in.fail();

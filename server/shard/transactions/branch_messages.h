@@ -12,6 +12,7 @@
 #include "server/eval/transaction_rows.h"
 #include "server/table/command.h"
 #include "server/table/owned_arguments.h"
+#include "server/table/request_options.h"
 
 namespace capstan {
 
@@ -68,8 +69,8 @@ struct TransactionHeader {
   // For client tracking. A batch names no client, unless it is one run of a tracking client.
   std::string client_node;
   uint64_t client = 0;
-  uint64_t table_epoch = 1;  // of the slot table by which the coordinator routes
-  bool no_touch = false;     // RequestOrigin::no_touch
+  uint64_t table_epoch = 1;     // of the slot table by which the coordinator routes
+  RequestOptions options = {};  // see RequestOptions::for_branches()
   // A batch of one or more runs. The coordinator publishes its events, and its scans take no locks.
   bool is_run = false;
   bool in_slices = false;  // branches may pause, and copy keys in pieces

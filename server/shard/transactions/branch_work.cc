@@ -114,7 +114,6 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
   resp::Writer writer(out_, sent.protocol, limit - std::min(limit, progress_.bytes_of(sent)));
   call.writer = &writer;
   call.now_ms = branch_.timestamp.ms();
-  call.no_touch = header_.no_touch;
   if (header_.in_slices) call.nested_state = &progress_.command;
   const bool is_request = header_.is_run && !sent.from_script;
   const Outcome outcome = is_request ? run_request_of_run(open, call, sent, parts_.shard.id)

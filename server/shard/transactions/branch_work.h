@@ -7,7 +7,7 @@
 
 namespace capstan {
 
-// `base` has the worker's settings and time.
+// `base` has the worker's settings and time, and the transaction's options.
 Call call_of(const BranchCall& sent, const Call& base);
 
 class BranchWork {

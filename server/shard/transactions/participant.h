@@ -12,7 +12,7 @@ namespace capstan {
 class Participant {
  public:
   struct Environment {
-    Call call;  // has the worker's settings and time; the participant fills in the rest
+    Call call;  // has the worker's settings and time, and the header's options; the participant fills in the rest
     int64_t monotonic_ms = 0;
     int64_t max_clock_skew_ms = 0;
     bool misses_invalidations = false;  // the node of a run's tracking client has not subscribed

@@ -31,7 +31,7 @@ void rehearse(CommandParts& parts, Call call) {
   call.writer = &writer;
   call.nested_state = &slices;
   call.evaluation = &evaluation;
-  call.may_set_aside = call.no_touch = true;
+  call.may_set_aside = call.options.no_touch = true;
   call.can_postpone = false;
   call.reply_route = kThroughTask | kInTransaction;
   call.transaction = 0;

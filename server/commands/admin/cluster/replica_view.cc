@@ -49,7 +49,7 @@ void write_replica_view(resp::Writer& writer, std::string_view node, bool failed
 }
 
 std::unique_ptr<Task> replica_view_task(RequestOrigin origin, ShardId shard, std::string_view key) {
-  origin.no_touch = true;  // the console polls this command
+  origin.options.no_touch = true;  // the console polls this command
   Transaction reads;
   for (const std::string_view name : {"type", "version", "pttl", "siblings"}) {
     const std::string_view words[] = {name, key};
