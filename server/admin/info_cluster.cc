@@ -38,15 +38,13 @@ void write_followers(InfoText& text, const Replication& replication) {
 
 // Of the shards that this node holds, the one with the fewest good replicas counts.
 void write_min_replicas(InfoText& text, const InfoContext& context) {
-  if (!context.settings.min_replicas.enabled()) return;
+  if (!context.report.settings->min_replicas.enabled()) return;
   std::optional<uint64_t> fewest;
   uint64_t unconfirmed = 0;
-  for (const WorkerReport& worker : context.report) {
-    for (const ShardReport& shard : worker.shards) {
-      if (!context.topology.slot_table().contains(shard.id)) continue;
-      unconfirmed += shard.stats.min_replicas_unconfirmed;
-      if (shard.has_replica) fewest = std::min(fewest.value_or(UINT64_MAX), shard.stats.good_replicas);
-    }
+  for (const ShardReport& shard : context.report.shards) {
+    if (!context.report.topology.slot_table().contains(shard.id)) continue;
+    unconfirmed += shard.stats.min_replicas_unconfirmed;
+    if (shard.has_replica) fewest = std::min(fewest.value_or(UINT64_MAX), shard.stats.good_replicas);
   }
   text.field("min_slaves_good_slaves", fewest.value_or(0));
   text.field("min_replicas_unconfirmed_shards", unconfirmed);
@@ -79,9 +77,9 @@ void write_replication(InfoText& text, const Topology& topology, std::string_vie
 }
 
 void write_replication(InfoText& text, const InfoContext& context) {
-  write_replication(text, context.topology, context.node.run_id(), context.role);
+  write_replication(text, context.report.topology, context.node.run_id(), context.role);
   write_min_replicas(text, context);
-  if (context.topology.clustered()) text.figures(context.figures, Figure::kReplication);
+  if (context.report.topology.clustered()) text.figures(context.report.figures, Figure::kReplication);
 }
 
 void write_cluster(InfoText& text, const InfoContext& context) {
@@ -97,11 +95,11 @@ void write_sentinel(InfoText& text, const InfoContext& context) {
   text.field("sentinel_tilt", 0);
   text.field("sentinel_tilt_since_seconds", -1);
   text.zeros({"sentinel_running_scripts", "sentinel_scripts_queue_length", "sentinel_simulate_failure_flags"});
-  text.field("master0", SentinelView(context.topology, context.settings, context.client).summary());
+  text.field("master0", SentinelView(context.report.topology, *context.report.settings, context.client).summary());
 }
 
 void write_quorum(InfoText& text, const InfoContext& context) {
-  if (context.topology.clustered()) text.figures(context.figures, Figure::kQuorum);
+  if (context.report.topology.clustered()) text.figures(context.report.figures, Figure::kQuorum);
 }
 
 // Nothing of a single node, which has no groups.
@@ -122,6 +120,6 @@ void write_raft(InfoText& text, const Topology& topology) {
   }
 }
 
-void write_raft(InfoText& text, const InfoContext& context) { write_raft(text, context.topology); }
+void write_raft(InfoText& text, const InfoContext& context) { write_raft(text, context.report.topology); }
 
 }  // namespace capstan

@@ -5,11 +5,11 @@
 namespace capstan {
 
 void write_gossip(InfoText& text, const InfoContext& context) {
-  if (!context.settings.cluster) return;
-  text.figures(context.figures, Figure::kGossip);
+  if (!context.report.settings->cluster) return;
+  text.figures(context.report.figures, Figure::kGossip);
   const auto directory = context.node.members().snapshot();
   for (const auto& [name, view] : directory->members) {
-    if (name == context.settings.cluster->me) continue;
+    if (name == context.report.settings->cluster->me) continue;
     text.field("peer_" + name, "health=" + std::string(cluster::health_name(view.health)) + ",link=" +
                                    (view.linked ? "up" : "down") + ",rtt_us=" + std::to_string(view.round_trip_us) +
                                    ",epoch=" + std::to_string(view.announcement.map_epoch) +

@@ -43,13 +43,12 @@ void write_allocator(InfoText& text, const MemoryUse& use) {
 
 // Those besides cache-memory.
 void write_memory_shares(InfoText& text, const InfoContext& context) {
-  MemoryCharges charges;
-  for (const WorkerReport& worker : context.report) charges += worker.charges;
+  const MemoryCharges& charges = context.report.charges;
   const auto share = [&](const std::string& name, std::optional<uint64_t> planned, MemoryShare used) {
     if (planned) text.field(name + "_memory", *planned);
     text.field(name + "_memory_used", charges[used]);
   };
-  const MemoryPlan plan = plan_memory(context.settings);
+  const MemoryPlan plan = plan_memory(*context.report.settings);
   share("filter", plan.filter, MemoryShare::kFilter);
   share("flushes", plan.flushes, MemoryShare::kFlushes);
   share("logs", plan.logs, MemoryShare::kLogs);
@@ -58,14 +57,14 @@ void write_memory_shares(InfoText& text, const InfoContext& context) {
   share("scripts", plan.scripts, MemoryShare::kScripts);
   share("http", plan.http, MemoryShare::kHttp);
   share("clients", plan.clients, MemoryShare::kClients);
-  share("tracking", tracking_memory(context.settings), MemoryShare::kTracking);
-  share("json", json_memory(context.settings), MemoryShare::kJson);
+  share("tracking", tracking_memory(*context.report.settings), MemoryShare::kTracking);
+  share("json", json_memory(*context.report.settings), MemoryShare::kJson);
   share("commands", std::nullopt, MemoryShare::kTasks);
   share("indexes", std::nullopt, MemoryShare::kIndexes);
-  const uint64_t allocated = context.memory.used_bytes;
-  text.figure(context.figures, "charged_memory");
+  const uint64_t allocated = context.report.memory.used_bytes;
+  text.figure(context.report.figures, "charged_memory");
   text.field("uncharged_memory", allocated - std::min(allocated, charges.total()));
-  const uint64_t request_limit = context.report[0].request_limit_bytes;
+  const uint64_t request_limit = context.report.request_limit_bytes;
   text.field("request_memory_limit", request_limit == UINT64_MAX ? 0 : request_limit);
 }
 
@@ -73,7 +72,7 @@ void write_memory_shares(InfoText& text, const InfoContext& context) {
 
 void write_server(InfoText& text, const InfoContext& context) {
   constexpr int64_t kDayMs = 24 * 3600 * 1000;
-  const int64_t uptime_ms = context.node.uptime_ms();
+  const int64_t uptime_ms = context.report.uptime_ms;
   text.field("redis_version", kRedisVersion);
   text.field("capstan_version", kCapstanVersion);
   text.field("redis_git_sha1", "00000000");
@@ -88,28 +87,28 @@ void write_server(InfoText& text, const InfoContext& context) {
   text.field("gcc_version", std::to_string(__GNUC__) + "." + std::to_string(__GNUC_MINOR__) + "." +
                                 std::to_string(__GNUC_PATCHLEVEL__));
   text.field("process_id", getpid());
-  text.field("process_supervised", context.settings.supervised ? "systemd" : "no");
+  text.field("process_supervised", context.report.settings->supervised ? "systemd" : "no");
   text.field("run_id", context.node.run_id());
   const uint16_t sentinel_port =
-      context.client.tls ? context.settings.tls_sentinel_port : context.settings.sentinel_port;
-  text.field("tcp_port", sentinel ? sentinel_port : context.settings.main_port());
+      context.client.tls ? context.report.settings->tls_sentinel_port : context.report.settings->sentinel_port;
+  text.field("tcp_port", sentinel ? sentinel_port : context.report.settings->main_port());
   text.field("on_redirect_port", context.client.listener == ListenerKind::kRedirect ? 1 : 0);
-  text.field("server_time_usec", context.now_ms * 1000);
-  text.figure(context.figures, "uptime_in_seconds");
+  text.field("server_time_usec", context.report.now_ms * 1000);
+  text.figure(context.report.figures, "uptime_in_seconds");
   text.field("uptime_in_days", uptime_ms / kDayMs);
   text.field("hz", 10);
   text.field("configured_hz", 10);
-  text.field("lru_clock", (context.now_ms / 1000) & 0xFFFFFF);
+  text.field("lru_clock", (context.report.now_ms / 1000) & 0xFFFFFF);
   text.field("executable", executable());
-  text.field("config_file", context.settings.config_file);
+  text.field("config_file", context.report.settings->config_file);
   text.field("io_threads_active", context.node.workers() > 1 ? 1 : 0);
-  text.field("availability_zone", context.settings.reported_zone());
+  text.field("availability_zone", context.report.settings->reported_zone());
   text.field("workers", context.node.workers());
 }
 
 void write_memory(InfoText& text, const InfoContext& context) {
-  const MemoryUse& use = context.memory;
-  const Figures& figures = context.figures;
+  const MemoryUse& use = context.report.memory;
+  const Figures& figures = context.report.figures;
   const uint64_t dataset = std::min(figures["cache_memory_used"], use.used_bytes);
   text.bytes("used_memory", figures["used_memory"]);
   text.bytes("used_memory_rss", figures["used_memory_rss"]);
@@ -126,8 +125,8 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.figure(figures, "available_memory");
   text.bytes("used_memory_lua", figures["used_memory_lua"]);
   text.figure(figures, "number_of_cached_scripts");
-  text.bytes("maxmemory", context.settings.eviction.max_bytes);
-  text.field("maxmemory_policy", context.settings.eviction.policy.name);
+  text.bytes("maxmemory", context.report.settings->eviction.max_bytes);
+  text.field("maxmemory_policy", context.report.settings->eviction.policy.name);
   text.figure(figures, "maxmemory_used");
   text.figure(figures, "maxmemory_unconfirmed_shards");
   write_allocator(text, use);
@@ -135,9 +134,9 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.zeros({"mem_clients_slaves", "mem_not_counted_for_evict", "mem_replication_backlog", "active_defrag_running",
               "lazyfree_pending_objects", "lazyfreed_objects"});
   text.field("mem_allocator", allocator_name());
-  text.field("cache_memory", context.settings.cache_memory);
+  text.field("cache_memory", context.report.settings->cache_memory);
   text.figure(figures, "cache_memory_used");
-  text.field("dirty_memory", context.settings.dirty_memory);
+  text.field("dirty_memory", context.report.settings->dirty_memory);
   text.figure(figures, "dirty_memory_used");
   write_memory_shares(text, context);
 }

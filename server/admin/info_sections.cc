@@ -3,7 +3,6 @@
 
 #include <algorithm>
 #include <cmath>
-#include <map>
 
 #include "server/admin/health/node_monitor.h"
 #include "server/node/node.h"
@@ -51,7 +50,7 @@ namespace {
 // For a section that has nothing but figures.
 template <Figure::Section section>
 void write_figures(InfoText& text, const InfoContext& context) {
-  text.figures(context.figures, section);
+  text.figures(context.report.figures, section);
 }
 
 void write_modules(InfoText& text, const InfoContext&) {
@@ -62,7 +61,7 @@ void write_modules(InfoText& text, const InfoContext&) {
 }
 
 void write_commandstats(InfoText& text, const InfoContext& context) {
-  const std::vector<CommandCounters> totals = command_totals(context.report);
+  const std::vector<CommandCounters>& totals = context.report.by_command;
   for (size_t i = 0; i < totals.size(); ++i) {
     const CommandCounters& command = totals[i];
     if (command.calls == 0 && command.rejected == 0 && command.failed == 0) continue;
@@ -76,11 +75,8 @@ void write_commandstats(InfoText& text, const InfoContext& context) {
 }
 
 void write_errorstats(InfoText& text, const InfoContext& context) {
-  ErrorCounts errors;
-  for (const WorkerReport& worker : context.report) {
-    for (const auto& [code, count] : worker.errors) errors[code] += count;
-  }
-  for (const auto& [code, count] : errors) text.field("errorstat_" + code, "count=" + std::to_string(count));
+  for (const auto& [code, count] : context.report.errors)
+    text.field("errorstat_" + code, "count=" + std::to_string(count));
 }
 
 // The upper end, in microseconds, of the bucket in which the percentile lies.
@@ -95,7 +91,7 @@ double percentile_us(const CommandCounters& command, double percent) {
 }
 
 void write_latencystats(InfoText& text, const InfoContext& context) {
-  const std::vector<CommandCounters> totals = command_totals(context.report);
+  const std::vector<CommandCounters>& totals = context.report.by_command;
   for (size_t i = 0; i < totals.size(); ++i) {
     if (totals[i].calls == 0) continue;
     std::string values;
@@ -128,9 +124,9 @@ constexpr InfoSection kSections[] = {
     {"replication", "Replication", true, write_replication},
     {"cpu", "CPU", true, write_cpu},
     {"modules", "Modules", true, write_modules},
-    {"commandstats", "Commandstats", false, write_commandstats},
+    {"commandstats", "Commandstats", false, write_commandstats, true},
     {"errorstats", "Errorstats", true, write_errorstats},
-    {"latencystats", "Latencystats", false, write_latencystats},
+    {"latencystats", "Latencystats", false, write_latencystats, true},
     {"cluster", "Cluster", true, write_cluster},
     {"sentinel", "Sentinel", false, write_sentinel},
     {"quorum", "Quorum", true, write_quorum},

@@ -12,8 +12,6 @@
 #include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
 #include "server/admin/topology.h"
-#include "server/config/settings.h"
-#include "server/process/memory_use.h"
 
 namespace capstan {
 
@@ -52,17 +50,12 @@ class InfoText {
 
 struct InfoContext {
   Node& node;
-  const Settings& settings;
   const NodeReport& report;
-  const Figures& figures;  // of the whole node
-  const Topology& topology;
-  MemoryUse memory;
-  int64_t now_ms = 0;
   SentinelView::Client client = {};
   ReportedRole role = ReportedRole::kOwn;
   bool appears_standalone = false;
 
-  bool reports_cluster() const { return topology.clustered() && !appears_standalone; }
+  bool reports_cluster() const { return report.topology.clustered() && !appears_standalone; }
 };
 
 struct InfoSection {
@@ -70,6 +63,7 @@ struct InfoSection {
   std::string_view title;
   bool by_default = true;
   void (*write)(InfoText& text, const InfoContext& context) = nullptr;
+  bool needs_commands = false;  // ReportParts::commands
 };
 
 // In the order in which INFO writes them.

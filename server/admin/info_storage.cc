@@ -6,20 +6,10 @@
 #include "server/node/node.h"
 
 namespace capstan {
-namespace {
-
-template <typename F>
-void for_each_shard(const InfoContext& context, F f) {
-  for (const WorkerReport& worker : context.report) {
-    for (const ShardReport& shard : worker.shards) f(shard);
-  }
-}
-
-}  // namespace
 
 // What Redis calls a save is a flush here; its append-only file is the journal.
 void write_persistence(InfoText& text, const InfoContext& context) {
-  const Figures& figures = context.figures;
+  const Figures& figures = context.report.figures;
   const bool failed = figures["lmdb_last_flush_status"] != 0;
   text.zeros({"loading", "async_loading", "current_cow_peak", "current_cow_size", "current_cow_size_age",
               "current_fork_perc", "rdb_last_cow_size", "aof_last_cow_size", "module_fork_in_progress",
@@ -42,16 +32,16 @@ void write_persistence(InfoText& text, const InfoContext& context) {
   text.field("aof_last_bgrewrite_status", failed ? "err" : "ok");
   text.field("aof_last_write_status", "ok");  // a write that fails stops the server
   uint64_t unsynced = 0;
-  for (const WorkerReport& worker : context.report) {
-    unsynced += worker.journal.written - std::min(worker.journal.synced, worker.journal.written);
+  for (const JournalReport& journal : context.report.journals) {
+    unsynced += journal.written - std::min(journal.synced, journal.written);
   }
   text.figure(figures, "aof_current_size");
   text.field("aof_pending_bio_fsync", unsynced > 0 ? 1 : 0);
 }
 
 void write_journal(InfoText& text, const InfoContext& context) {
-  for (size_t worker = 0; worker < context.report.size(); ++worker) {
-    const JournalReport& journal = context.report[worker].journal;
+  for (size_t worker = 0; worker < context.report.journals.size(); ++worker) {
+    const JournalReport& journal = context.report.journals[worker];
     text.field("journal" + std::to_string(worker),
                "written=" + std::to_string(journal.written) + ",synced=" + std::to_string(journal.synced) +
                    ",bytes_in_use=" + std::to_string(journal.bytes_in_use) + ",room=" + std::to_string(journal.room) +
@@ -61,18 +51,18 @@ void write_journal(InfoText& text, const InfoContext& context) {
 }
 
 void write_backup(InfoText& text, const InfoContext& context) {
-  text.figures(context.figures, Figure::kBackup);
+  text.figures(context.report.figures, Figure::kBackup);
   DatabaseMap databases;
-  for_each_shard(context, [&](const ShardReport& shard) {
-    if (databases.is_identity() && context.topology.slot_table().contains(shard.id)) databases = shard.databases;
-  });
+  for (const ShardReport& shard : context.report.shards) {
+    if (databases.is_identity() && context.report.topology.slot_table().contains(shard.id)) databases = shard.databases;
+  }
   if (!databases.is_identity()) text.field("stored_dbs", databases.list());
 }
 
 void write_shards(InfoText& text, const InfoContext& context) {
-  text.field("shards", context.topology.slot_table().size());
-  for_each_shard(context, [&](const ShardReport& shard) {
-    if (!context.topology.slot_table().contains(shard.id)) return;
+  text.field("shards", context.report.topology.slot_table().size());
+  for (const ShardReport& shard : context.report.shards) {
+    if (!context.report.topology.slot_table().contains(shard.id)) continue;
     uint64_t keys = 0;
     for (const uint64_t in_database : shard.keys) keys += in_database;
     text.field("shard" + std::to_string(shard.id),
@@ -80,21 +70,21 @@ void write_shards(InfoText& text, const InfoContext& context) {
                    ",rows_in_memory=" + std::to_string(shard.rows) + ",memory=" + std::to_string(shard.memory_bytes) +
                    ",dirty=" + std::to_string(shard.dirty_bytes) + ",records=" + std::to_string(shard.stats.records) +
                    ",flushes=" + std::to_string(shard.stats.figures["lmdb_flushes"]));
-  });
+  }
 }
 
 void write_keyspace(InfoText& text, const InfoContext& context) {
   std::array<uint64_t, kUserDatabases> keys{};
   std::array<uint64_t, kUserDatabases> expiring{};
   std::array<uint64_t, kUserDatabases> with_expiring_fields{};
-  for_each_shard(context, [&](const ShardReport& shard) {
-    if (context.client.listener == ListenerKind::kRedirect && !shard.on_redirect_port) return;
+  for (const ShardReport& shard : context.report.shards) {
+    if (context.client.listener == ListenerKind::kRedirect && !shard.on_redirect_port) continue;
     for (size_t i = 0; i < kUserDatabases; ++i) {
       keys[i] += shard.keys[i];
       expiring[i] += shard.expiring_keys[i];
       with_expiring_fields[i] += shard.keys_with_expiring_fields[i];
     }
-  });
+  }
   for (size_t i = 0; i < kUserDatabases; ++i) {
     if (keys[i] == 0) continue;
     // Redis samples an average TTL; 0 is what it says when it has none.

@@ -3,13 +3,10 @@
 #include <absl/strings/str_replace.h>
 
 #include <charconv>
-#include <filesystem>
 #include <map>
 #include <numeric>
-#include <optional>
 
 #include "base/text.h"
-#include "lmdb-store/io/sync_timer.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/admin/info_sections.h"
 #include "server/config/tls_contexts.h"
@@ -105,46 +102,44 @@ void write_for_each_level(MetricsWriter& out, const InfoContext& context) {
 
 // ---- shards and nodes
 
-template <uint64_t (*value)(const ShardReport&)>
+template <uint64_t (*value)(const ShardReport&, const ShardStatus&)>
 void write_for_each_shard(MetricsWriter& out, const InfoContext& context) {
-  for (const WorkerReport& worker : context.report) {
-    for (const ShardReport& shard : worker.shards) {
-      if (context.topology.slot_table().contains(shard.id))
-        out.sample({{"shard", std::to_string(shard.id)}}, value(shard));
-    }
+  for (const ShardReport& shard : context.report.shards) {
+    if (const ShardStatus* const status = context.report.topology.shard(shard.id))
+      out.sample({{"shard", std::to_string(shard.id)}}, value(shard, *status));
   }
 }
 
 template <auto field>
-uint64_t status_field(const ShardReport& shard) {
-  return shard.status.*field;
+uint64_t status_field(const ShardReport&, const ShardStatus& status) {
+  return status.*field;
 }
 
-uint64_t knows_leader(const ShardReport& shard) { return shard.status.leads || !shard.status.leader.empty(); }
+uint64_t knows_leader(const ShardReport&, const ShardStatus& status) { return status.leads || !status.leader.empty(); }
 
-uint64_t sibling_reads(const ShardReport& shard) { return shard.conflicts_read; }
+uint64_t sibling_reads(const ShardReport& shard, const ShardStatus&) { return shard.conflicts_read; }
 
-uint64_t replica_keys(const ShardReport& shard) {
+uint64_t replica_keys(const ShardReport& shard, const ShardStatus&) {
   return std::accumulate(shard.keys.begin(), shard.keys.end(), uint64_t{0});
 }
 
 template <uint64_t ShardLoad::*figure>
 void write_shard_loads(MetricsWriter& out, const InfoContext& context) {
-  for (const ShardStatus& shard : context.topology.shards()) {
+  for (const ShardStatus& shard : context.report.topology.shards()) {
     if (shard.load) out.sample({{"shard", std::to_string(shard.id)}}, (*shard.load).*figure);
   }
 }
 
 void write_spanning_ratios(MetricsWriter& out, const InfoContext& context) {
-  for (const ShardStatus& shard : context.topology.shards()) {
+  for (const ShardStatus& shard : context.report.topology.shards()) {
     if (shard.load) out.sample({{"shard", std::to_string(shard.id)}}, std::to_string(spanning_share(*shard.load)));
   }
 }
 
 void write_replication_lags(MetricsWriter& out, const InfoContext& context) {
-  for (const ShardStatus& shard : context.topology.shards()) {
+  for (const ShardStatus& shard : context.report.topology.shards()) {
     if (!shard.leads) continue;
-    for (const Topology::Holder& holder : context.topology.holders(shard)) {
+    for (const Topology::Holder& holder : context.report.topology.holders(shard)) {
       out.sample({{"shard", std::to_string(shard.id)}, {"replica", holder.member->node->name}},
                  shard.commit - std::min(shard.commit, holder.offset));
     }
@@ -152,7 +147,7 @@ void write_replication_lags(MetricsWriter& out, const InfoContext& context) {
 }
 
 void write_reachable_peers(MetricsWriter& out, const InfoContext& context) {
-  for (const Topology::Member& member : context.topology.members())
+  for (const Topology::Member& member : context.report.topology.members())
     out.sample({{"peer", member.node->name}}, !member.failing);
 }
 
@@ -160,57 +155,49 @@ void write_reachable_peers(MetricsWriter& out, const InfoContext& context) {
 
 void write_last_journal_sync(MetricsWriter& out, const InfoContext& context) {
   int64_t sync_ns = 0;
-  for (const WorkerReport& worker : context.report) sync_ns = std::max(sync_ns, worker.journal.last_sync_ns);
+  for (const JournalReport& journal : context.report.journals) sync_ns = std::max(sync_ns, journal.last_sync_ns);
   out.sample({}, metric_seconds(sync_ns / 1000));
 }
 
-void write_slowest_sync(MetricsWriter& out, const InfoContext&) {
-  out.sample({}, metric_seconds(lmdb_store::SyncTimer::slowest_ms() * 1000));
+void write_slowest_sync(MetricsWriter& out, const InfoContext& context) {
+  out.sample({}, metric_seconds(context.report.disk.slowest_sync_ms * 1000));
 }
 
 void write_unsynced_bytes(MetricsWriter& out, const InfoContext& context) {
   uint64_t unsynced = 0;
-  for (const WorkerReport& worker : context.report)
-    unsynced += worker.journal.written - std::min(worker.journal.synced, worker.journal.written);
+  for (const JournalReport& journal : context.report.journals)
+    unsynced += journal.written - std::min(journal.synced, journal.written);
   out.sample({}, unsynced);
 }
 
 void write_journal_full(MetricsWriter& out, const InfoContext& context) {
-  out.sample({}, std::ranges::any_of(context.report, [](const WorkerReport& worker) { return worker.journal.full; }));
+  out.sample({}, context.report.has_full_journal());
 }
 
 // ---- backups, disk and certificates; an unknown value has no sample
 
 void write_backup_age(MetricsWriter& out, const InfoContext& context) {
-  for (const WorkerReport& worker : context.report) {
-    for (const ShardReport& shard : worker.shards) {
-      if (shard.id == 0 && shard.feed.last_backup_ms != 0)
-        out.sample({}, metric_seconds(std::max<int64_t>(context.now_ms - shard.feed.last_backup_ms, 0) * 1000));
-    }
+  for (const ShardReport& shard : context.report.shards) {
+    if (shard.id == 0 && shard.feed.last_backup_ms != 0)
+      out.sample({}, metric_seconds(std::max<int64_t>(context.report.now_ms - shard.feed.last_backup_ms, 0) * 1000));
   }
 }
 
-std::optional<std::filesystem::space_info> data_volume(const Settings& settings) {
-  std::error_code error;
-  const std::filesystem::space_info disk = std::filesystem::space(settings.directory, error);
-  return error ? std::nullopt : std::optional(disk);
-}
-
 void write_free_space(MetricsWriter& out, const InfoContext& context) {
-  if (const auto disk = data_volume(context.settings)) out.sample({}, disk->available);
+  if (context.report.disk.is_space_known) out.sample({}, context.report.disk.free_bytes);
 }
 
 void write_volume_size(MetricsWriter& out, const InfoContext& context) {
-  if (const auto disk = data_volume(context.settings)) out.sample({}, disk->capacity - disk->free + disk->available);
+  if (context.report.disk.is_space_known) out.sample({}, context.report.disk.size_bytes());
 }
 
 void write_certificate_expiries(MetricsWriter& out, const InfoContext& context) {
-  if (!context.settings.tls_contexts) return;
+  if (!context.report.settings->tls_contexts) return;
   std::set<std::pair<std::string, std::string>> written;  // two authorities may give out the same serial
-  for (const cluster::CertificateExpiry& each : context.settings.tls_contexts->expiries()) {
+  for (const cluster::CertificateExpiry& each : context.report.settings->tls_contexts->expiries()) {
     if (!written.emplace(each.subject, each.serial).second) continue;
     out.sample({{"subject", each.subject}, {"serial", each.serial}},
-               std::to_string(each.time_s - context.now_ms / 1000));
+               std::to_string(each.time_s - context.report.now_ms / 1000));
   }
 }
 
@@ -336,7 +323,7 @@ std::string metrics_text(const InfoContext& context) {
   for (const Figure& figure : kFigures) {
     if (figure.metric.empty()) continue;
     out.family(family_of(figure));
-    out.sample({}, context.figures.text(figure));
+    out.sample({}, context.report.figures.text(figure));
   }
   return out.take();
 }

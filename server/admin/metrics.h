@@ -22,6 +22,7 @@ struct MetricFamily {
 // All families that metrics_text() writes.
 std::vector<MetricFamily> metric_families();
 
+// The report needs the ReportParts `clients`, `keys` and `disk`.
 std::string metrics_text(const InfoContext& context);
 
 }  // namespace capstan

@@ -1,5 +1,5 @@
 // Gathers the figures of INFO, the metrics and the health checks. The cost does not grow with keys, clients or
-// subscriptions. A NodeReport adds the figures whose cost does.
+// subscriptions. The ReportParts of a NodeReport add the figures whose cost does.
 #pragma once
 
 #include "server/process/memory_use.h"

@@ -2,129 +2,58 @@
 
 #include <absl/container/flat_hash_set.h>
 
-#include <algorithm>
+#include <filesystem>
+#include <memory>
 
-#include "base/hash.h"
+#include "base/check.h"
+#include "base/text_file.h"
+#include "lmdb-store/io/disk.h"
+#include "lmdb-store/io/sync_timer.h"
+#include "server/acl/user.h"
 #include "server/admin/node_figures.h"
-#include "server/admin/request_ids.h"
-#include "server/client/client_set.h"
-#include "server/client/redirector.h"
-#include "server/execution/executor.h"
+#include "server/client/access_control.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
+#include "server/node/membership/membership.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker_charges.h"
-#include "server/shard/shard_figures.h"
+#include "server/process/platform.h"
 
 namespace capstan {
 namespace {
 
-ShardReport report_shard(const Executor& executor, Shard& shard) {
-  lmdb_store::Keyspace& keyspace = shard.keyspace();
-  ShardReport report;
-  report.id = shard.id();
-  report.status = executor.shards().status(shard);
-  report.databases = shard.database_map(Level::kLocal);
-  for (Database number = 0; number < kUserDatabases; ++number) {
-    const Database database = report.databases.stored(number);
-    const auto [first, end] = shard.slots();
-    const uint64_t keys = keyspace.slots().keys(database, first, end);
-    report.keys[number] = keys - std::min(keys, keyspace.damage().unverified_keys(database));
-    report.keys_with_expiring_fields[number] =
-        std::min(keyspace.slots().keys_with_expiring_fields(database), report.keys[number]);
-    report.expiring_keys[number] = std::min(keyspace.slots().expiring(database, first, end), report.keys[number]);
-  }
-  report.memory_bytes = keyspace.memory().used_bytes();
-  report.dirty_bytes = keyspace.memory().dirty_bytes();
-  report.rows = keyspace.rows().size();
-  report.conflicts_read = shard.conflicts_read();
-  report.stats = shard.stats();
-  report.feed = shard.feed_stats();
-  report.has_replica = shard.replica().exists();
-  return report;
-}
-
-JournalReport report_journal(const lmdb_store::Journal& journal) {
-  return {journal.written(), journal.synced(),       journal.bytes_in_use(),
-          journal.room(),    journal.last_sync_ns(), journal.full()};
-}
-
-TopicReport report_topics(Worker& worker, TopicKind kind) {
-  TopicReport report;
-  report.count = worker.pubsub().subscriptions().count(kind);
-  if (worker.node().workers() == 1) return report;
-  report.hashes.reserve(report.count);
-  worker.pubsub().subscriptions().for_each_topic(
-      kind, [&](const Topic& topic) { report.hashes.push_back(hash64(topic.name)); });
-  return report;
+// Moves one list of all workers into a single one, in worker order.
+template <typename Item>
+std::vector<Item> take_from_workers(std::vector<WorkerReport>& workers, std::vector<Item> WorkerReport::*list) {
+  std::vector<Item> all = std::move(workers[0].*list);
+  for (WorkerReport& worker : workers | std::views::drop(1)) std::ranges::move(worker.*list, std::back_inserter(all));
+  return all;
 }
 
 // The number of different channels or patterns that the connections of the node listen to.
-size_t count_topics(const NodeReport& report, TopicKind kind) {
+size_t count_topics(const std::vector<WorkerReport>& workers, TopicKind kind) {
   const auto of = [kind](const WorkerReport& worker) -> const TopicReport& {
     return worker.topics[static_cast<size_t>(kind)];
   };
-  if (report.size() == 1) return of(report[0]).count;
+  if (workers.size() == 1) return of(workers[0]).count;
   absl::flat_hash_set<uint64_t> hashes;
-  for (const WorkerReport& worker : report) hashes.insert(of(worker).hashes.begin(), of(worker).hashes.end());
+  for (const WorkerReport& worker : workers) hashes.insert(of(worker).hashes.begin(), of(worker).hashes.end());
   return hashes.size();
 }
 
-void measure_connection(Figures& figures, Connection& connection) {
-  const Session& session = connection.session;
-  uint64_t& largest_input = figures["client_recent_max_input_buffer"];
-  uint64_t& largest_output = figures["client_recent_max_output_buffer"];
-  largest_input = std::max<uint64_t>(largest_input, connection.input_bytes());
-  largest_output = std::max<uint64_t>(largest_output, connection.output_bytes());
-  figures["blocked_clients"] += session.blocked != nullptr || session.has(kPostponed);
-  figures["pubsub_clients"] += session.has(kSubscribed);
-  figures["watching_clients"] += !session.watched.empty();
-  figures["mem_clients_normal"] += connection.memory_bytes();
-}
-
-WorkerReport report_worker(Worker& worker) {
-  WorkerReport report{.figures = worker_figures(worker)};
-  Figures& figures = report.figures;
-  worker.clients().for_each([&figures](Connection& connection) { measure_connection(figures, connection); });
-  report.charges = measure_charges(worker, figures["mem_clients_normal"]);
-  figures["charged_memory"] = report.charges.total();
-  report.request_limit_bytes = worker.host().request_limit().bytes;
-  report.errors = worker.stats().errors();
-  report.by_command = worker.stats().by_command();
-  for (const auto& shard : worker.executor().shards()) {
-    figures["request_id_bytes"] += request_id_bytes(shard->keyspace());
-    ShardReport& of_shard = report.shards.emplace_back(report_shard(worker.executor(), *shard));
-    of_shard.on_redirect_port = worker.host().redirector().covers(shard->id());
-    figures.add(shard_figures(*shard, of_shard.status, of_shard.feed));
+void combine_client_state(const std::vector<WorkerReport>& workers, NodeReport& report) {
+  for (const WorkerReport& worker : workers) {
+    report.charges += worker.charges;
+    for (const auto& [code, count] : worker.errors) report.errors[code] += count;
   }
-  report.journal = report_journal(worker.journal());
-  report.transactions = list_transactions(worker);
-  for (size_t kind = 0; kind < kTopicKinds; ++kind) {
-    report.topics[kind] = report_topics(worker, static_cast<TopicKind>(kind));
-  }
-  return report;
+  report.request_limit_bytes = workers[0].request_limit_bytes;
+  report.figures["pubsub_channels"] = count_topics(workers, TopicKind::kChannel);
+  report.figures["pubsub_patterns"] = count_topics(workers, TopicKind::kPattern);
+  report.figures["pubsubshard_channels"] = count_topics(workers, TopicKind::kShardChannel);
 }
 
-}  // namespace
-
-void gather_report(Worker& caller, std::function<void(Worker&, const NodeReport&)> done) {
-  auto report = std::make_shared<NodeReport>(caller.node().workers());
-  caller.on_every_worker([report](Worker& worker) { (*report)[worker.index()] = report_worker(worker); },
-                         [report, done = std::move(done)](Worker& worker) { done(worker, *report); });
-}
-
-Figures total_figures(Worker& caller, const NodeReport& report, const MemoryUse& memory) {
-  Figures figures = process_figures(caller, memory);
-  for (const WorkerReport& worker : report) figures.add(worker.figures);
-  figures["pubsub_channels"] = count_topics(report, TopicKind::kChannel);
-  figures["pubsub_patterns"] = count_topics(report, TopicKind::kPattern);
-  figures["pubsubshard_channels"] = count_topics(report, TopicKind::kShardChannel);
-  return figures;
-}
-
-std::vector<CommandCounters> command_totals(const NodeReport& report) {
+std::vector<CommandCounters> command_totals(const std::vector<WorkerReport>& workers) {
   std::vector<CommandCounters> totals(command_count());
-  for (const WorkerReport& worker : report) {
+  for (const WorkerReport& worker : workers) {
     for (size_t i = 0; i < worker.by_command.size(); ++i) {
       const CommandCounters& one = worker.by_command[i];
       totals[i].calls += one.calls;
@@ -135,6 +64,87 @@ std::vector<CommandCounters> command_totals(const NodeReport& report) {
     }
   }
   return totals;
+}
+
+DiskReport measure_volume(const Settings& settings) {
+  DiskReport disk{.slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms()};
+  std::error_code error;
+  if (const auto space = std::filesystem::space(settings.directory, error); !error) {
+    disk.used_bytes = space.capacity - space.free;
+    disk.free_bytes = space.available;
+    disk.is_space_known = true;
+  }
+  return disk;
+}
+
+void add_peer_health(Node& node, NodeReport& report) {
+  report.map = node.peers()->membership().agent().map();
+  report.clock_leads = node.layouts().loads().clock_leads();
+  report.nodes_with_other_policies = node.peers()->compatibility().nodes_with_other_policies();
+  const cluster::PeerLinks& links = node.peers()->links();
+  for (const cluster::Node& peer : links.nodes().all) {
+    if (const std::string_view why = links.refusal_of(peer.name); !why.empty()) report.refusals[peer.name] = why;
+  }
+  report.awaited_for_secret = links.awaited_for_secret();
+  report.secret_error = node.peers()->secret_error();
+  // The spelling of the current secret with its file's white space is among the older ones.
+  report.has_previous_secret = std::ranges::any_of(links.nodes().older_secrets, [&links](const std::string& secret) {
+    return trim_spaces(secret) != links.nodes().secret;
+  });
+  const auto directory = node.members().snapshot();
+  for (const auto& [name, view] : directory->members) {
+    if (view.linked && !view.relay.empty()) report.relays[name] = view.relay;
+  }
+}
+
+// Reads state that belongs to worker 0.
+void add_node_health(Worker& worker, NodeReport& report) {
+  Node& node = worker.node();
+  report.are_reads_queued = current_platform().disk()->pacer.are_reads_queued(monotonic_ns());
+  report.transfer = node.layouts().layout().transfer;
+  for (const auto& [name, user] : worker.host().access().users()) {
+    const bool is_open = user->enabled() && user->nopass();
+    if (user->enabled() && user->level() != nullptr) report.login_levels.emplace(name, *user->level());
+    report.is_any_user_open |= is_open;
+    report.is_default_user_open |= is_open && name == acl::kDefaultUser;
+  }
+  if (node.peers() != nullptr) add_peer_health(node, report);
+}
+
+NodeReport report_node(Worker& caller, std::vector<WorkerReport> workers, ReportParts parts, bool tls_ports) {
+  const MemoryUse memory = memory_use();
+  NodeReport report{.name = own_node_name(caller.settings()),
+                    .settings = caller.node().settings(),
+                    .topology = topology_of(caller, take_from_workers(workers, &WorkerReport::statuses), tls_ports),
+                    .now_ms = caller.now_ms(),
+                    .uptime_ms = caller.node().uptime_ms(),
+                    .memory = memory,
+                    .figures = process_figures(caller, memory),
+                    .shards = take_from_workers(workers, &WorkerReport::shards),
+                    .transactions = take_from_workers(workers, &WorkerReport::transactions)};
+  std::ranges::sort(report.transactions, std::greater(), &TransactionEntry::age_ms);
+  for (const WorkerReport& worker : workers) {
+    report.figures.add(worker.figures);
+    report.journals.push_back(worker.journal);
+    report.any_worker |= worker.troubles;
+  }
+  if (parts.clients) combine_client_state(workers, report);
+  if (parts.commands) report.by_command = command_totals(workers);
+  if (parts.disk) report.disk = measure_volume(caller.settings());
+  if (parts.health) add_node_health(caller, report);
+  return report;
+}
+
+}  // namespace
+
+void gather_report(Worker& caller, ReportParts parts, std::function<void(const NodeReport&)> done, bool tls_ports) {
+  CHECK(!parts.health || caller.index() == 0);
+  auto workers = std::make_shared<std::vector<WorkerReport>>(caller.node().workers());
+  caller.on_every_worker(
+      [workers, parts](Worker& worker) { (*workers)[worker.index()] = report_worker(worker, parts); },
+      [workers, parts, tls_ports, done = std::move(done)](Worker& worker) {
+        done(report_node(worker, std::move(*workers), parts, tls_ports));
+      });
 }
 
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports) {
@@ -155,5 +165,7 @@ Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_p
   }
   return topology;
 }
+
+std::string own_node_name(const Settings& settings) { return settings.cluster ? settings.cluster->me : "local"; }
 
 }  // namespace capstan

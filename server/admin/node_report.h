@@ -1,80 +1,86 @@
-// The state of a node for INFO, the metrics and MEMORY STATS. Each worker fills its part on its own thread, and the
-// caller's worker then combines the parts.
+// The state of a node, for INFO, the metrics, the health checks and other reports. Each worker reports its share on its
+// own thread (worker_report.h). The caller's worker then combines the shares, and adds the state of the process.
 #pragma once
 
-#include <array>
+#include <algorithm>
 #include <cstdint>
 #include <functional>
-#include <memory>
+#include <map>
+#include <optional>
+#include <ranges>
+#include <string>
 #include <vector>
 
-#include "base/ids.h"
+#include "cluster/map/cluster_map.h"
 #include "server/admin/topology.h"
-#include "server/admin/transaction_report.h"
-#include "server/client/pubsub/subscriptions.h"
-#include "server/memory/memory_ledger.h"
-#include "server/node/worker/worker.h"
+#include "server/admin/worker_report.h"
+#include "server/config/settings.h"
 #include "server/process/memory_use.h"
-#include "server/shard/shard.h"
 
 namespace capstan {
 
-struct ShardReport {
-  ShardId id = 0;
-  ShardStatus status;
-  DatabaseMap databases;
-  std::array<uint64_t, kUserDatabases> keys{};           // by the clients' numbers
-  std::array<uint64_t, kUserDatabases> expiring_keys{};  // of them, those with a TTL
-  std::array<uint64_t, kUserDatabases> keys_with_expiring_fields{};
-  uint64_t memory_bytes = 0;
-  uint64_t dirty_bytes = 0;
-  uint64_t rows = 0;
-  bool on_redirect_port = false;  // its keys count there
-  uint64_t conflicts_read = 0;
-  Shard::Stats stats;
-  backup::FeedStats feed;
-  bool has_replica = false;
+// The volume of the data directory.
+struct DiskReport {
+  // As df shows them.
+  uint64_t used_bytes = 0;
+  uint64_t free_bytes = 0;
+  bool is_space_known = false;
+  int64_t slowest_sync_ms = 0;
+
+  uint64_t size_bytes() const { return used_bytes + free_bytes; }
 };
 
-struct JournalReport {
-  uint64_t written = 0;
-  uint64_t synced = 0;
-  uint64_t bytes_in_use = 0;
-  uint64_t room = 0;
-  int64_t last_sync_ns = 0;
-  bool full = false;
-};
+struct NodeReport {
+  std::string name;
+  SettingsSnapshot settings;
+  Topology topology;
+  int64_t now_ms = 0;  // wall clock
+  int64_t uptime_ms = 0;
+  MemoryUse memory;
+  Figures figures;
+  std::vector<ShardReport> shards;      // in the order of their workers; also the spare ones
+  std::vector<JournalReport> journals;  // by worker
 
-// What the worker's connections listen to, of one kind.
-struct TopicReport {
-  size_t count = 0;
-  std::vector<uint64_t> hashes;  // of their names; only where there are several workers, which may have the same ones
-};
-
-struct WorkerReport {
-  Figures figures;  // with those of its shards
-  uint64_t request_limit_bytes = 0;
+  // --- ReportParts::clients
   MemoryCharges charges;
+  uint64_t request_limit_bytes = 0;  // of worker 0
   ErrorCounts errors;
-  std::vector<CommandCounters> by_command;
-  std::vector<ShardReport> shards;  // also the spare ones
-  JournalReport journal;
-  std::vector<TransactionEntry> transactions;
-  std::array<TopicReport, kTopicKinds> topics;
+
+  std::vector<CommandCounters> by_command;     // ReportParts::commands; by CommandSpec::number
+  std::vector<TransactionEntry> transactions;  // ReportParts::transactions; oldest first
+  DiskReport disk;                             // ReportParts::disk
+
+  // --- ReportParts::health
+  WorkerTroubles any_worker;
+  bool are_reads_queued = false;
+  std::optional<cluster::SlotTransfer> transfer;
+  bool is_default_user_open = false;  // it is enabled, and needs no password
+  bool is_any_user_open = false;
+  std::map<std::string, BasicConsistency> login_levels;  // by enabled user
+
+  // --- ReportParts::health, in a cluster
+  cluster::MapSnapshot map;                     // nullptr before the bootstrap
+  std::map<std::string, std::string> relays;    // by the node at the far end
+  std::map<std::string, std::string> refusals;  // by node: why its handshakes fail
+  std::map<std::string, int64_t> clock_leads;   // by node: the milliseconds that its clock is ahead, at least
+  std::string nodes_with_other_policies;
+  std::vector<std::string> awaited_for_secret;  // the nodes that keep a replaced cluster secret valid
+  std::string secret_error;                     // of the last reload
+  bool has_previous_secret = false;
+
+  auto replicas() const { return shards | std::views::filter(&ShardReport::is_in_use); }
+  bool has_full_journal() const { return std::ranges::any_of(journals, &JournalReport::full); }
 };
 
-using NodeReport = std::vector<WorkerReport>;  // by worker
-
-// Calls done(report) on the caller's worker, not before this returns.
-void gather_report(Worker& caller, std::function<void(Worker&, const NodeReport&)> done);
+// Calls `done` on the caller's worker, not before this returns. The report's topology refers to that worker's settings,
+// so it is valid only during the call. With `tls_ports`, the topology lists the nodes' TLS ports.
+void gather_report(Worker& caller, ReportParts parts, std::function<void(const NodeReport&)> done,
+                   bool tls_ports = false);
 
 // The cluster as this node sees it now, given the status of all its shards. Call it on the worker's thread.
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports = false);
 
-// By CommandSpec::number.
-std::vector<CommandCounters> command_totals(const NodeReport& report);
-
-// The figures of the whole node. Call it on the thread of `caller`.
-Figures total_figures(Worker& caller, const NodeReport& report, const MemoryUse& memory);
+// A single node is called "local".
+std::string own_node_name(const Settings& settings);
 
 }  // namespace capstan

@@ -6,11 +6,11 @@
 
 namespace capstan::health {
 
-Rows writer_rows(const Facts& facts) {
+Rows writer_rows(const NodeReport& report) {
   Rows rows;
-  for (const ShardStatus& shard : facts.topology.shards()) {
+  for (const ShardStatus& shard : report.topology.shards()) {
     for (const WriterStatus& writer : shard.writers) {
-      if (const cluster::Node* const node = facts.settings->cluster->find(writer.node))
+      if (const cluster::Node* const node = report.settings->cluster->find(writer.node))
         rows.emplace_back()
             .set("writer", VersionText(writer.log.value).view())
             .set("owner", node->name)

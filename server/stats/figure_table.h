@@ -4,7 +4,7 @@
 //   ++host.figures()["evicted_clients"];       on a worker
 //   ++shard.stats.figures["keyspace_misses"];  in a shard
 //
-// A gauge can instead be measured when a report asks: in shard_figures.cc, node_figures.cc or node_report.cc.
+// A gauge can instead be measured when a report asks: in shard_figures.cc, node_figures.cc or a *_report.cc.
 #pragma once
 
 #include <cstdint>

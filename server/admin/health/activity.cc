@@ -5,9 +5,10 @@
 
 #include <algorithm>
 #include <cmath>
+#include <ranges>
 
 #include "formats/feed/standby_messages.h"
-#include "server/admin/health/facts.h"
+#include "server/admin/node_report.h"
 #include "server/feed/transfer_state.h"
 
 namespace capstan::health {
@@ -18,19 +19,13 @@ Row activity_row(std::string_view kind, std::optional<ShardId> shard, const std:
   return Row().set("kind", kind).set("shard", shard).set("description", description).set("age-ms", age_ms);
 }
 
-void add_transactions(const Facts& facts, Rows& rows) {
+void add_transactions(const NodeReport& report, Rows& rows) {
   constexpr size_t kMostListed = 50;
-  std::vector<const TransactionEntry*> entries;
-  for (const WorkerFacts& worker : facts.workers) {
-    for (const TransactionEntry& entry : worker.transactions) entries.push_back(&entry);
-  }
-  std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
-  entries.resize(std::min(entries.size(), kMostListed));
-  for (const TransactionEntry* const entry : entries) {
-    std::string text = std::string(entry->role) + (entry->id.empty() ? "" : " of " + entry->id) + ": ";
-    text += entry->state;
-    if (!entry->waiting_for.empty()) text += ", waits for " + absl::StrJoin(entry->waiting_for, ", ");
-    rows.push_back(activity_row("transaction", entry->shard, text, entry->age_ms));
+  for (const TransactionEntry& entry : report.transactions | std::views::take(kMostListed)) {
+    std::string text = std::string(entry.role) + (entry.id.empty() ? "" : " of " + entry.id) + ": ";
+    text += entry.state;
+    if (!entry.waiting_for.empty()) text += ", waits for " + absl::StrJoin(entry.waiting_for, ", ");
+    rows.push_back(activity_row("transaction", entry.shard, text, entry.age_ms));
   }
 }
 
@@ -47,23 +42,23 @@ Row subscriber_row(const backup::Subscriber& subscriber, int64_t now_ms) {
 }
 
 // The cluster cannot tell a stopped archiver from one that waits for its next interval.
-Row archive_row(const Facts& facts, int64_t lag_ms) {
-  const bool lags = lag_ms > facts.settings->health.max_lag_s * 1000;
+Row archive_row(const NodeReport& report, int64_t lag_ms) {
+  const bool lags = lag_ms > report.settings->health.max_lag_s * 1000;
   return activity_row("archive", {},
                       lags ? "the archiver has stopped or is behind" : "changes are kept for the archiver", lag_ms);
 }
 
-void add_tools(const Facts& facts, const ReplicaFacts& replica, Rows& rows) {
+void add_tools(const NodeReport& report, const ShardReport& replica, Rows& rows) {
   const backup::FeedStats& feed = replica.feed;
-  if (feed.archived) rows.push_back(archive_row(facts, feed.archive_lag_ms));
+  if (feed.archived) rows.push_back(archive_row(report, feed.archive_lag_ms));
   if (feed.standby) rows.push_back(activity_row("standby", {}, "this cluster is a standby", feed.standby_lag_ms));
   if (feed.loading || feed.copying)
     rows.push_back(activity_row("restore", {}, "a restore or copy is not complete yet"));
   for (const rdb::UnfinishedImport& each : replica.imports) rows.push_back(activity_row("import", {}, each.describe()));
   for (const backup::Subscriber& subscriber : replica.control.subscribers) {
-    if (subscriber.expires_ms > facts.now_ms && subscriber.name != backup::kArchiveSubscriber &&
+    if (subscriber.expires_ms > report.now_ms && subscriber.name != backup::kArchiveSubscriber &&
         subscriber.name != backup::kTransferSubscriber)
-      rows.push_back(subscriber_row(subscriber, facts.now_ms));
+      rows.push_back(subscriber_row(subscriber, report.now_ms));
   }
 }
 
@@ -109,13 +104,13 @@ void add_replication(const ShardStatus& shard, Rows& rows) {
 
 }  // namespace
 
-Rows activity_rows(const Facts& facts) {
+Rows activity_rows(const NodeReport& report) {
   Rows rows;
-  for (const ReplicaFacts& replica : facts.replicas) {
-    if (replica.leads) add_tools(facts, replica, rows);
+  for (const ShardReport& replica : report.replicas()) {
+    if (replica.leads) add_tools(report, replica, rows);
   }
-  for (const ShardStatus& shard : facts.topology.shards()) add_replication(shard, rows);
-  add_transactions(facts, rows);
+  for (const ShardStatus& shard : report.topology.shards()) add_replication(shard, rows);
+  add_transactions(report, rows);
   return rows;
 }
 

@@ -8,7 +8,7 @@
 
 #include <algorithm>
 
-#include "server/admin/health/facts.h"
+#include "server/admin/node_report.h"
 #include "server/config/tls_contexts.h"
 
 namespace capstan::health {
@@ -17,7 +17,8 @@ namespace {
 using absl::StrCat;
 using Role = backup::TargetState::Role;
 
-void report(Findings& findings, const std::string& subject, std::string message, std::optional<ShardId> shard = {}) {
+void add_finding(Findings& findings, const std::string& subject, std::string message,
+                 std::optional<ShardId> shard = {}) {
   Finding& finding = findings[subject];
   finding.message = std::move(message);
   finding.may_be_stale = false;
@@ -29,197 +30,198 @@ std::string minute_text(int64_t unix_s) {
 }
 
 // The message continues "node n1 ".
-void report_own(const Facts& facts, Findings& findings, const std::string& message, std::optional<ShardId> shard = {}) {
-  report(findings, facts.node, (facts.topology.clustered() ? "node " + facts.node + ' ' : "the node ") + message,
-         shard);
+void report_own(const NodeReport& report, Findings& findings, const std::string& message,
+                std::optional<ShardId> shard = {}) {
+  add_finding(findings, report.name,
+              (report.topology.clustered() ? "node " + report.name + ' ' : "the node ") + message, shard);
 }
 
 // For state that all replicas of a shard have.
-void report_replicated(const ReplicaFacts& replica, Findings& findings, const std::string& subject,
+void report_replicated(const ShardReport& replica, Findings& findings, const std::string& subject,
                        std::string message) {
   Finding& finding = findings[subject];
   finding.message = std::move(message);
   finding.may_be_stale &= !replica.leads;
 }
 
-bool has_leader(const Facts& facts, const ShardStatus& shard) {
-  const Topology::Member* const leader = facts.topology.leader(shard);
+bool has_leader(const NodeReport& report, const ShardStatus& shard) {
+  const Topology::Member* const leader = report.topology.leader(shard);
   return shard.leads || (leader != nullptr && !leader->failing);
 }
 
-bool on_any_worker(const Facts& facts, bool WorkerFacts::*state) { return std::ranges::any_of(facts.workers, state); }
-
 // ---- nodes and links
 
-void find_refused_links(const Facts& facts, Findings& findings) {
-  for (const auto& [node, why] : facts.refusals)
-    report(findings, node,
-           StrCat("node ", node, " answers, but its handshake with ", facts.node, " fails (", why, ")"));
+void find_refused_links(const NodeReport& report, Findings& findings) {
+  for (const auto& [node, why] : report.refusals)
+    add_finding(findings, node,
+                StrCat("node ", node, " answers, but its handshake with ", report.name, " fails (", why, ")"));
 }
 
-void find_unfinished_rotation(const Facts& facts, Findings& findings) {
-  if (!facts.secret_error.empty()) {
-    report_own(facts, findings, "has kept its old cluster secret: " + facts.secret_error);
-  } else if (!facts.awaited_for_secret.empty()) {
-    report_own(facts, findings,
-               "still accepts the old cluster secret, and waits for " + absl::StrJoin(facts.awaited_for_secret, ", "));
+void find_unfinished_rotation(const NodeReport& report, Findings& findings) {
+  if (!report.secret_error.empty()) {
+    report_own(report, findings, "has kept its old cluster secret: " + report.secret_error);
+  } else if (!report.awaited_for_secret.empty()) {
+    report_own(report, findings,
+               "still accepts the old cluster secret, and waits for " + absl::StrJoin(report.awaited_for_secret, ", "));
   }
 }
 
-void find_down_nodes(const Facts& facts, Findings& findings) {
-  for (const Topology::Member& member : facts.topology.members()) {
-    if (member.failing) report(findings, member.node->name, "node " + member.node->name + " has failed");
+void find_down_nodes(const NodeReport& report, Findings& findings) {
+  for (const Topology::Member& member : report.topology.members()) {
+    if (member.failing) add_finding(findings, member.node->name, "node " + member.node->name + " has failed");
   }
 }
 
-void find_relayed_links(const Facts& facts, Findings& findings) {
-  for (const auto& [node, relay] : facts.relays) {
-    const std::string pair = std::min(node, facts.node) + " and " + std::max(node, facts.node);
-    report(findings, pair, StrCat("nodes ", pair, " reach each other only through ", relay));
+void find_relayed_links(const NodeReport& report, Findings& findings) {
+  for (const auto& [node, relay] : report.relays) {
+    const std::string pair = std::min(node, report.name) + " and " + std::max(node, report.name);
+    add_finding(findings, pair, StrCat("nodes ", pair, " reach each other only through ", relay));
   }
 }
 
-void find_clock_skew(const Facts& facts, Findings& findings) {
-  for (const auto& [node, lead_ms] : facts.clock_leads) {
-    if (lead_ms <= facts.settings->max_clock_skew_ms) continue;
-    report(findings, node, StrCat("the clock of node ", node, " is ", lead_ms, " ms ahead of that of ", facts.node));
+void find_clock_skew(const NodeReport& report, Findings& findings) {
+  for (const auto& [node, lead_ms] : report.clock_leads) {
+    if (lead_ms <= report.settings->max_clock_skew_ms) continue;
+    add_finding(findings, node,
+                StrCat("the clock of node ", node, " is ", lead_ms, " ms ahead of that of ", report.name));
   }
 }
 
-void find_policy_mismatch(const Facts& facts, Findings& findings) {
-  if (facts.nodes_with_other_policies.empty()) return;
-  report(findings, "",
-         "the resolve rules of " + facts.node + " differ from those of " + facts.nodes_with_other_policies);
+void find_policy_mismatch(const NodeReport& report, Findings& findings) {
+  if (report.nodes_with_other_policies.empty()) return;
+  add_finding(findings, "",
+              "the resolve rules of " + report.name + " differ from those of " + report.nodes_with_other_policies);
 }
 
 // ---- replication
 
-void find_missing_leaders(const Facts& facts, Findings& findings) {
-  for (const ShardStatus& shard : facts.topology.shards()) {
-    if (!has_leader(facts, shard)) report(findings, "", "{shards} {has} no leader", shard.id);
+void find_missing_leaders(const NodeReport& report, Findings& findings) {
+  for (const ShardStatus& shard : report.topology.shards()) {
+    if (!has_leader(report, shard)) add_finding(findings, "", "{shards} {has} no leader", shard.id);
   }
 }
 
-void find_lagging_replicas(const Facts& facts, Findings& findings) {
+void find_lagging_replicas(const NodeReport& report, Findings& findings) {
   constexpr int64_t kNotableSyncMs = 100;
-  const std::string cause =
-      facts.slowest_sync_ms >= kNotableSyncMs ? StrCat(", with syncs of ", facts.slowest_sync_ms, " ms") : "";
-  for (const ShardStatus& shard : facts.topology.shards()) {
-    if (shard.catching_up && has_leader(facts, shard))
-      report_own(facts, findings, "is catching up in {shards}" + cause, shard.id);
+  const std::string cause = report.disk.slowest_sync_ms >= kNotableSyncMs
+                                ? StrCat(", with syncs of ", report.disk.slowest_sync_ms, " ms")
+                                : "";
+  for (const ShardStatus& shard : report.topology.shards()) {
+    if (shard.catching_up && has_leader(report, shard))
+      report_own(report, findings, "is catching up in {shards}" + cause, shard.id);
   }
 }
 
-void find_diverged_replicas(const Facts& facts, Findings& findings) {
-  for (const ShardStatus& shard : facts.topology.shards()) {
+void find_diverged_replicas(const NodeReport& report, Findings& findings) {
+  for (const ShardStatus& shard : report.topology.shards()) {
     if (shard.leads && shard.repair.has_unresolved_buckets)
-      report(findings, "", "the replicas of {shards} differ, and no majority agrees", shard.id);
+      add_finding(findings, "", "the replicas of {shards} differ, and no majority agrees", shard.id);
   }
 }
 
 // With a leader, weak writes settle within moments.
-void find_unsettled_writes(const Facts& facts, Findings& findings) {
-  const uint64_t half_limit = facts.settings->backlog_limit / facts.topology.slot_table().size() / 2;
-  for (const ShardStatus& shard : facts.topology.shards()) {
-    if (shard.backlog_bytes > (has_leader(facts, shard) ? half_limit : 0))
-      report_own(facts, findings, "has weak writes in {shards} that no majority has confirmed", shard.id);
+void find_unsettled_writes(const NodeReport& report, Findings& findings) {
+  const uint64_t half_limit = report.settings->backlog_limit / report.topology.slot_table().size() / 2;
+  for (const ShardStatus& shard : report.topology.shards()) {
+    if (shard.backlog_bytes > (has_leader(report, shard) ? half_limit : 0))
+      report_own(report, findings, "has weak writes in {shards} that no majority has confirmed", shard.id);
   }
 }
 
-void find_delayed_expiry(const Facts& facts, Findings& findings) {
-  for (const ShardStatus& shard : facts.topology.shards()) {
+void find_delayed_expiry(const NodeReport& report, Findings& findings) {
+  for (const ShardStatus& shard : report.topology.shards()) {
     if (!shard.expiry_awaits_site) continue;
     report_own(
-        facts, findings,
+        report, findings,
         StrCat(
             "keeps expired keys in {shards} that an absent data centre may have renewed, for up to renewal-timeout (",
-            facts.settings->renewal_timeout_ms, " ms)"),
+            report.settings->renewal_timeout_ms, " ms)"),
         shard.id);
   }
 }
 
-void find_hints(const Facts& facts, Findings& findings) {
-  for (const ShardStatus& shard : facts.topology.shards()) {
-    if (shard.quorums.hints > 0) report_own(facts, findings, "has undelivered hints for {shards}", shard.id);
+void find_hints(const NodeReport& report, Findings& findings) {
+  for (const ShardStatus& shard : report.topology.shards()) {
+    if (shard.quorums.hints > 0) report_own(report, findings, "has undelivered hints for {shards}", shard.id);
   }
 }
 
-void find_too_few_replicas(const Facts& facts, Findings& findings) {
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_too_few_replicas(const NodeReport& report, Findings& findings) {
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.lacks_min_replicas)
-      report_own(facts, findings, "takes no writes in {shards}, because of its min-replicas-to-write", replica.shard);
+      report_own(report, findings, "takes no writes in {shards}, because of its min-replicas-to-write", replica.id);
   }
 }
 
 // With `sloppy yes`, hints on other nodes count towards the W of a weak write.
-bool exceeds_replicas(const Facts& facts, const BasicConsistency& level, size_t replicas) {
+bool exceeds_replicas(const NodeReport& report, const BasicConsistency& level, size_t replicas) {
   const auto exceeds = [](const Quorum& quorum, size_t most) {
     return quorum.kind == Quorum::Kind::kNumber && quorum.number > most;
   };
-  const bool counts_hints = facts.map && facts.settings->sloppy && level.level != Level::kStrong;
-  return exceeds(level.read, replicas) || exceeds(level.write, counts_hints ? facts.map->nodes.size() : replicas);
+  const bool counts_hints = report.map && report.settings->sloppy && level.level != Level::kStrong;
+  return exceeds(level.read, replicas) || exceeds(level.write, counts_hints ? report.map->nodes.size() : replicas);
 }
 
 // Names the first setting whose quorum needs more replicas, or returns nothing.
-std::string impossible_quorum(const Facts& facts, size_t replicas) {
-  const Settings& settings = *facts.settings;
+std::string impossible_quorum(const NodeReport& report, size_t replicas) {
+  const Settings& settings = *report.settings;
   BasicConsistency defaults{Level::kEventual};
   defaults.write = settings.eventual_write_quorum;
   defaults.read = settings.eventual_read_quorum;
-  if (facts.map && exceeds_replicas(facts, defaults, replicas)) return "a default EVENTUAL quorum";
-  if (exceeds_replicas(facts, settings.levels.fallback(), replicas)) return "a default level with a quorum";
+  if (report.map && exceeds_replicas(report, defaults, replicas)) return "a default EVENTUAL quorum";
+  if (exceeds_replicas(report, settings.levels.fallback(), replicas)) return "a default level with a quorum";
   for (const LevelPolicy::Rule& rule : settings.levels.patterns()) {
-    if (exceeds_replicas(facts, rule.consistency, replicas)) return "a consistency rule with a quorum";
+    if (exceeds_replicas(report, rule.consistency, replicas)) return "a consistency rule with a quorum";
   }
-  for (const auto& [user, level] : facts.login_levels) {
-    if (exceeds_replicas(facts, level, replicas)) return "the login " + absl::CHexEscape(user) + " with a quorum";
+  for (const auto& [user, level] : report.login_levels) {
+    if (exceeds_replicas(report, level, replicas)) return "the login " + absl::CHexEscape(user) + " with a quorum";
   }
   return {};
 }
 
-void find_impossible_quorums(const Facts& facts, Findings& findings) {
+void find_impossible_quorums(const NodeReport& report, Findings& findings) {
   std::map<size_t, std::vector<ShardId>> by_replicas;
-  if (facts.map) {
-    for (const auto& [id, shard] : facts.map->shards) by_replicas[shard.replicas.size()].push_back(id);
-  } else if (!facts.settings->cluster) {
-    for (const ReplicaFacts& replica : facts.replicas) by_replicas[1].push_back(replica.shard);
+  if (report.map) {
+    for (const auto& [id, shard] : report.map->shards) by_replicas[shard.replicas.size()].push_back(id);
+  } else if (!report.settings->cluster) {
+    for (const ShardReport& replica : report.replicas()) by_replicas[1].push_back(replica.id);
   }
   for (const auto& [replicas, shards] : by_replicas) {
-    const std::string setting = impossible_quorum(facts, replicas);
+    const std::string setting = impossible_quorum(report, replicas);
     if (setting.empty()) continue;
     for (const ShardId id : shards)
-      report_own(facts, findings, "has " + setting + " above the replicas of {shards}", id);
+      report_own(report, findings, "has " + setting + " above the replicas of {shards}", id);
   }
 }
 
-void find_small_groups(const Facts& facts, Findings& findings) {
+void find_small_groups(const NodeReport& report, Findings& findings) {
   constexpr int kFewestTolerantVoters = 3;
-  if (!facts.map) return;
-  for (const auto& [id, shard] : facts.map->shards) {
+  if (!report.map) return;
+  for (const auto& [id, shard] : report.map->shards) {
     if (std::min(std::ranges::count_if(shard.replicas, &cluster::PlacedReplica::voter),
                  std::ranges::count_if(shard.target, &cluster::PlacedReplica::voter)) < kFewestTolerantVoters)
-      report(findings, "", "{shards} {has} fewer than three voters, so one failure stops STRONG commands", id);
+      add_finding(findings, "", "{shards} {has} fewer than three voters, so one failure stops STRONG commands", id);
   }
 }
 
 // A node needs room for the copy that it receives, and the source of a split or merge needs room in its journal.
-void find_moves_without_space(const Facts& facts, Findings& findings) {
-  const bool is_full = on_any_worker(facts, &WorkerFacts::is_disk_full);
-  if (!is_full && !on_any_worker(facts, &WorkerFacts::is_in_reserve)) return;
+void find_moves_without_space(const NodeReport& report, Findings& findings) {
+  const bool is_full = report.any_worker.is_disk_full;
+  if (!is_full && !report.any_worker.is_in_reserve) return;
   const auto add = [&](const std::string& kind, ShardId shard, std::string_view remedy) {
-    const std::string subject = kind + " on " + facts.node;
-    report(findings, subject,
-           "the " + kind + " of {shards} lacks disk space" + (facts.map ? " on node " + facts.node : ""), shard);
+    const std::string subject = kind + " on " + report.name;
+    add_finding(findings, subject,
+                "the " + kind + " of {shards} lacks disk space" + (report.map ? " on node " + report.name : ""), shard);
     findings[subject].remedy = remedy;
   };
-  const auto holds = [&facts](ShardId id) {
-    return !facts.map || (facts.map->shards.contains(id) && facts.map->shards.at(id).find(facts.node));
+  const auto holds = [&report](ShardId id) {
+    return !report.map || (report.map->shards.contains(id) && report.map->shards.at(id).find(report.name));
   };
-  if (const auto& transfer = facts.transfer; transfer && transfer->phase != cluster::TransferPhase::kAcquired &&
-                                             transfer->phase != cluster::TransferPhase::kErasing &&
-                                             (holds(transfer->target) || (is_full && holds(transfer->source)))) {
+  if (const auto& transfer = report.transfer; transfer && transfer->phase != cluster::TransferPhase::kAcquired &&
+                                              transfer->phase != cluster::TransferPhase::kErasing &&
+                                              (holds(transfer->target) || (is_full && holds(transfer->source)))) {
     // The copy of a merge is among the target's own keys, so deleting it takes records in the journal.
-    const bool can_delete = !transfer->merges || !on_any_worker(facts, &WorkerFacts::is_journal_full);
+    const bool can_delete = !transfer->merges || !report.has_full_journal();
     if (transfer->phase != cluster::TransferPhase::kCancelling) {
       add(transfer->merges ? "merge" : "split", transfer->source,
           can_delete ? "Enlarge the volume, or run CAPSTAN CANCEL, which deletes the copy."
@@ -230,47 +232,47 @@ void find_moves_without_space(const Facts& facts, Findings& findings) {
           "Enlarge the volume, or remove other programs' files from it. The cancellation then ends by itself.");
     }
   }
-  if (!facts.map) return;
-  for (const auto& [id, shard] : facts.map->shards) {
-    if (!shard.at_target() && cluster::replica_on(shard.target, facts.node))
+  if (!report.map) return;
+  for (const auto& [id, shard] : report.map->shards) {
+    if (!shard.at_target() && cluster::replica_on(shard.target, report.name))
       add("move", id, "Enlarge the volume, or move the replica to another node. CAPSTAN REBALANCE takes a move back.");
   }
 }
 
 // Each phase needs all participants, and a split or merge needs all nodes until its slots have moved.
-void find_blocked_moves(const Facts& facts, Findings& findings) {
-  find_moves_without_space(facts, findings);
-  if (!facts.map) return;
-  const std::optional<cluster::SlotTransfer>& transfer = facts.map->layout.transfer;
-  for (const Topology::Member& member : facts.topology.members()) {
+void find_blocked_moves(const NodeReport& report, Findings& findings) {
+  find_moves_without_space(report, findings);
+  if (!report.map) return;
+  const std::optional<cluster::SlotTransfer>& transfer = report.map->layout.transfer;
+  for (const Topology::Member& member : report.topology.members()) {
     const std::string& name = member.node->name;
     if (!member.failing) continue;
-    for (const auto& [id, shard] : facts.map->shards) {
+    for (const auto& [id, shard] : report.map->shards) {
       const bool moves = !shard.at_target() && (shard.find(name) || cluster::replica_on(shard.target, name));
       if (moves || (transfer && transfer->source == id && transfer->phase <= cluster::TransferPhase::kAcquired))
-        report(findings, name, "a move, split or merge of {shards} waits for node " + name, id);
+        add_finding(findings, name, "a move, split or merge of {shards} waits for node " + name, id);
     }
   }
 }
 
-void find_doubtful_transactions(const Facts& facts, Findings& findings) {
+void find_doubtful_transactions(const NodeReport& report, Findings& findings) {
   constexpr uint64_t kLongestNormalMs = 10'000;
-  if (facts.figures["oldest_in_doubt_seconds"] > kLongestNormalMs)
-    report_own(facts, findings, "keeps keys locked for a transaction that has been in doubt for over 10 s");
+  if (report.figures["oldest_in_doubt_seconds"] > kLongestNormalMs)
+    report_own(report, findings, "keeps keys locked for a transaction that has been in doubt for over 10 s");
 }
 
 // ---- backups, standbys and imports
 
-void find_incomplete_restores(const Facts& facts, Findings& findings) {
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_incomplete_restores(const NodeReport& report, Findings& findings) {
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.feed.loading || replica.control.target.role == Role::kRestore)
       report_replicated(replica, findings, "", "a restore or a standby's copy is incomplete");
   }
 }
 
-void find_unfinished_imports(const Facts& facts, Findings& findings) {
+void find_unfinished_imports(const NodeReport& report, Findings& findings) {
   std::map<std::string, rdb::UnfinishedImport> by_source;
-  for (const ReplicaFacts& replica : facts.replicas) {
+  for (const ShardReport& replica : report.replicas()) {
     for (const rdb::UnfinishedImport& of_shard : replica.imports) {
       rdb::UnfinishedImport& all = by_source.emplace(of_shard.source, of_shard).first->second;
       all.merge(of_shard);
@@ -279,39 +281,40 @@ void find_unfinished_imports(const Facts& facts, Findings& findings) {
   }
 }
 
-void find_lag(const Facts& facts, Findings& findings, const char* what, int64_t backup::FeedStats::*lag_ms) {
+void find_lag(const NodeReport& report, Findings& findings, const char* what, int64_t backup::FeedStats::*lag_ms) {
   int64_t longest_ms = 0;
-  for (const ReplicaFacts& replica : facts.replicas) {
+  for (const ShardReport& replica : report.replicas()) {
     longest_ms = std::max(longest_ms, replica.feed.*lag_ms);
-    if (replica.feed.*lag_ms > facts.settings->health.max_lag_s * 1000)
+    if (replica.feed.*lag_ms > report.settings->health.max_lag_s * 1000)
       report_replicated(replica, findings, "", StrCat(what, " is ", longest_ms / 1000, " s behind"));
   }
 }
 
-void find_archive_lag(const Facts& facts, Findings& findings) {
-  find_lag(facts, findings, "the archive", &backup::FeedStats::archive_lag_ms);
+void find_archive_lag(const NodeReport& report, Findings& findings) {
+  find_lag(report, findings, "the archive", &backup::FeedStats::archive_lag_ms);
 }
 
 // Without any backup, the age counts from the node's start, so that a new cluster has time for its first one.
-void find_overdue_backup(const Facts& facts, Findings& findings) {
-  const int64_t limit_ms = facts.settings->health.max_backup_age_s * 1000;
-  const auto replica = std::ranges::find(facts.replicas, 0, &ReplicaFacts::shard);
+void find_overdue_backup(const NodeReport& report, Findings& findings) {
+  const int64_t limit_ms = report.settings->health.max_backup_age_s * 1000;
+  auto replicas = report.replicas();
+  const auto replica = std::ranges::find(replicas, 0, &ShardReport::id);
   const auto is_catching_up = [](const ShardStatus& shard) { return shard.id == 0 && shard.catching_up; };
-  if (limit_ms == 0 || replica == facts.replicas.end() || std::ranges::any_of(facts.topology.shards(), is_catching_up))
+  if (limit_ms == 0 || replica == replicas.end() || std::ranges::any_of(report.topology.shards(), is_catching_up))
     return;
   const int64_t last_ms = replica->feed.last_backup_ms;
-  if ((last_ms == 0 ? facts.uptime_ms : facts.now_ms - last_ms) <= limit_ms) return;
-  if (last_ms == 0) return report(findings, "", "no complete backup is known");
+  if ((last_ms == 0 ? report.uptime_ms : report.now_ms - last_ms) <= limit_ms) return;
+  if (last_ms == 0) return add_finding(findings, "", "no complete backup is known");
   report_replicated(*replica, findings, "", "the last complete backup is from " + minute_text(last_ms / 1000));
 }
 
-void find_export_lag(const Facts& facts, Findings& findings) {
-  find_lag(facts, findings, "an export", &backup::FeedStats::export_lag_ms);
+void find_export_lag(const NodeReport& report, Findings& findings) {
+  find_lag(report, findings, "an export", &backup::FeedStats::export_lag_ms);
 }
 
-void find_standby_lag(const Facts& facts, Findings& findings) {
-  find_lag(facts, findings, "this standby", &backup::FeedStats::standby_lag_ms);
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_standby_lag(const NodeReport& report, Findings& findings) {
+  find_lag(report, findings, "this standby", &backup::FeedStats::standby_lag_ms);
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.feed.standby && !replica.feed.loading && replica.control.target.cursors.empty())
       report_replicated(replica, findings, "",
                         "this cluster refuses writes: an export has fenced it, or it is a standby that has no copy of "
@@ -321,132 +324,132 @@ void find_standby_lag(const Facts& facts, Findings& findings) {
 
 // ---- resources
 
-void find_damage(const Facts& facts, Findings& findings) {
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_damage(const NodeReport& report, Findings& findings) {
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.stats.figures["lmdb_damaged_shards"] != 0)
-      report_own(facts, findings, "has damaged data in {shards}", replica.shard);
+      report_own(report, findings, "has damaged data in {shards}", replica.id);
   }
 }
 
-void find_missing_files(const Facts& facts, Findings& findings) {
-  if (on_any_worker(facts, &WorkerFacts::lacks_files))
-    report_own(facts, findings, "runs on files that were deleted or moved");
+void find_missing_files(const NodeReport& report, Findings& findings) {
+  if (report.any_worker.lacks_files) report_own(report, findings, "runs on files that were deleted or moved");
 }
 
-std::string disk_usage_text(const Facts& facts) {
+std::string disk_usage_text(const NodeReport& report) {
   uint64_t data = 0, reusable = 0, feed = 0;
   std::set<std::string> readers;
-  const uint64_t journal = facts.figures["aof_current_size"];
-  for (const ReplicaFacts& replica : facts.replicas) {
+  const uint64_t journal = report.figures["aof_current_size"];
+  for (const ShardReport& replica : report.replicas()) {
     data += replica.stats.file_bytes;
     reusable += replica.stats.reusable_bytes;
     feed += replica.feed.buffer_bytes;
     for (const backup::Subscriber& reader : replica.control.subscribers) {
-      if (reader.expires_ms > facts.now_ms) readers.insert('"' + absl::CHexEscape(reader.name.substr(0, 64)) + '"');
+      if (reader.expires_ms > report.now_ms) readers.insert('"' + absl::CHexEscape(reader.name.substr(0, 64)) + '"');
     }
   }
-  const uint64_t other = facts.disk_used_bytes - std::min(facts.disk_used_bytes, data + journal + feed);
+  const uint64_t other = report.disk.used_bytes - std::min(report.disk.used_bytes, data + journal + feed);
   return StrCat("; in MiB: data files ", data >> 20, " (", reusable >> 20, " reusable), journal ", journal >> 20,
                 ", change feed ", feed >> 20, readers.empty() ? "" : " (kept for " + absl::StrJoin(readers, ", ") + ")",
                 ", other files ", other >> 20);
 }
 
 // Whether each shard of this node has another leader, and keeps a majority without this node.
-bool is_replaceable(const Facts& facts) {
-  return facts.map && std::ranges::all_of(facts.topology.shards(), [&facts](const ShardStatus& shard) {
-           const auto placed = facts.map->shards.find(shard.id);
-           if (placed == facts.map->shards.end() || !placed->second.find(facts.node)) return true;
-           const auto is_other_voter = [&facts](const auto& each) { return each.voter && each.node != facts.node; };
-           return !shard.leads && has_leader(facts, shard) &&
+bool is_replaceable(const NodeReport& report) {
+  return report.map && std::ranges::all_of(report.topology.shards(), [&report](const ShardStatus& shard) {
+           const auto placed = report.map->shards.find(shard.id);
+           if (placed == report.map->shards.end() || !placed->second.find(report.name)) return true;
+           const auto is_other_voter = [&report](const auto& each) { return each.voter && each.node != report.name; };
+           return !shard.leads && has_leader(report, shard) &&
                   std::ranges::count_if(placed->second.replicas, is_other_voter) >= 2;
          });
 }
 
 // A deletion is a write too, so a full journal cannot take it.
-void report_disk(const Facts& facts, Findings& findings, const std::string& message) {
-  report_own(facts, findings, message + disk_usage_text(facts));
-  if (!on_any_worker(facts, &WorkerFacts::is_journal_full)) return;
-  findings[facts.node].remedy =
-      is_replaceable(facts)
+void report_disk(const NodeReport& report, Findings& findings, const std::string& message) {
+  report_own(report, findings, message + disk_usage_text(report));
+  if (!report.has_full_journal()) return;
+  findings[report.name].remedy =
+      is_replaceable(report)
           ? "Enlarge the volume, or remove other programs' files from it. Or, if the others have no problem and their "
             "data would fit, stop this node, empty its directory and start it again. Until then no deletion reaches it."
           : "Enlarge the volume, or remove other programs' files from it. Until then the node takes no deletion. Never "
             "delete journal segments.";
 }
 
-void find_full_disk(const Facts& facts, Findings& findings) {
-  if (on_any_worker(facts, &WorkerFacts::is_disk_full)) {
-    report_disk(facts, findings, "cannot write to its disk");
-  } else if (on_any_worker(facts, &WorkerFacts::is_in_reserve)) {
-    report_disk(facts, findings, "cannot write to its disk, except to delete");
+void find_full_disk(const NodeReport& report, Findings& findings) {
+  if (report.any_worker.is_disk_full) {
+    report_disk(report, findings, "cannot write to its disk");
+  } else if (report.any_worker.is_in_reserve) {
+    report_disk(report, findings, "cannot write to its disk, except to delete");
   }
 }
 
-void find_slow_disk(const Facts& facts, Findings& findings) {
-  if (facts.slowest_sync_ms > facts.settings->health.max_sync_ms)
-    report_own(facts, findings, StrCat("has waited ", facts.slowest_sync_ms, " ms for a sync of its disk"));
+void find_slow_disk(const NodeReport& report, Findings& findings) {
+  if (report.disk.slowest_sync_ms > report.settings->health.max_sync_ms)
+    report_own(report, findings, StrCat("has waited ", report.disk.slowest_sync_ms, " ms for a sync of its disk"));
 }
 
-void find_saturated_disk(const Facts& facts, Findings& findings) {
-  if (facts.are_reads_queued) report_own(facts, findings, "needs more keys from its disk than the disk can read");
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_saturated_disk(const NodeReport& report, Findings& findings) {
+  if (report.are_reads_queued) report_own(report, findings, "needs more keys from its disk than the disk can read");
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.lacks_credit)
-      report_own(facts, findings, "flushes {shards} more slowly than writes arrive", replica.shard);
+      report_own(report, findings, "flushes {shards} more slowly than writes arrive", replica.id);
   }
 }
 
-void find_low_disk(const Facts& facts, Findings& findings) {
-  const uint64_t size = facts.disk_used_bytes + facts.disk_free_bytes;
+void find_low_disk(const NodeReport& report, Findings& findings) {
+  const uint64_t size = report.disk.size_bytes();
   if (size == 0) return;
-  const auto percent = static_cast<uint64_t>(100.0L * facts.disk_free_bytes / size);
-  if (percent < facts.settings->health.min_free_disk_percent)
-    report_disk(facts, findings, StrCat("has ", percent, " % of its disk free: ", facts.disk_free_bytes >> 20, " MiB"));
+  const auto percent = static_cast<uint64_t>(100.0L * report.disk.free_bytes / size);
+  if (percent < report.settings->health.min_free_disk_percent)
+    report_disk(report, findings,
+                StrCat("has ", percent, " % of its disk free: ", report.disk.free_bytes >> 20, " MiB"));
 }
 
-void find_reached_maxmemory(const Facts& facts, Findings& findings) {
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_reached_maxmemory(const NodeReport& report, Findings& findings) {
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.is_out_of_memory)
-      report_own(facts, findings, "is at maxmemory, and has nothing to evict in {shards}", replica.shard);
+      report_own(report, findings, "is at maxmemory, and has nothing to evict in {shards}", replica.id);
   }
 }
 
-void find_low_memory(const Facts& facts, Findings& findings) {
-  const uint64_t limit = facts.settings->machine_memory;
-  if (limit != 0 && facts.figures["used_memory"] > limit / 10 * 9)
-    report_own(facts, findings,
-               StrCat("uses ", facts.figures["used_memory"] >> 20, " of ", limit >> 20, " MiB of memory"));
+void find_low_memory(const NodeReport& report, Findings& findings) {
+  const uint64_t limit = report.settings->machine_memory;
+  if (limit != 0 && report.figures["used_memory"] > limit / 10 * 9)
+    report_own(report, findings,
+               StrCat("uses ", report.figures["used_memory"] >> 20, " of ", limit >> 20, " MiB of memory"));
 }
 
-void find_many_connections(const Facts& facts, Findings& findings) {
-  const uint64_t limit = facts.settings->max_clients;
-  if (facts.figures["connected_clients"] * 10 > limit * 9)
-    report_own(facts, findings, StrCat("uses ", facts.figures["connected_clients"], " of ", limit, " connections"));
+void find_many_connections(const NodeReport& report, Findings& findings) {
+  const uint64_t limit = report.settings->max_clients;
+  if (report.figures["connected_clients"] * 10 > limit * 9)
+    report_own(report, findings, StrCat("uses ", report.figures["connected_clients"], " of ", limit, " connections"));
 }
 
 // Every shard stores every script.
-void find_many_scripts(const Facts& facts, Findings& findings) {
+void find_many_scripts(const NodeReport& report, Findings& findings) {
   constexpr uint64_t kManyScripts = 10'000;
-  for (const ReplicaFacts& replica : facts.replicas) {
+  for (const ShardReport& replica : report.replicas()) {
     if (replica.scripts > kManyScripts)
       report_replicated(replica, findings, "", StrCat("over ", kManyScripts, " scripts are stored"));
   }
 }
 
-void find_overload(const Facts& facts, Findings& findings) {
-  if (on_any_worker(facts, &WorkerFacts::is_overloaded)) report_own(facts, findings, "answers writes with OVERLOADED");
+void find_overload(const NodeReport& report, Findings& findings) {
+  if (report.any_worker.is_overloaded) report_own(report, findings, "answers writes with OVERLOADED");
 }
 
 // ---- configuration
 
-void find_pause(const Facts& facts, Findings& findings) {
-  if (on_any_worker(facts, &WorkerFacts::is_paused)) report_own(facts, findings, "holds commands after CLIENT PAUSE");
+void find_pause(const NodeReport& report, Findings& findings) {
+  if (report.any_worker.is_paused) report_own(report, findings, "holds commands after CLIENT PAUSE");
 }
 
-void find_unconfirmed_limits(const Facts& facts, Findings& findings) {
-  for (const ReplicaFacts& replica : facts.replicas) {
+void find_unconfirmed_limits(const NodeReport& report, Findings& findings) {
+  for (const ShardReport& replica : report.replicas()) {
     const auto add = [&](const std::string& directive) {
-      report(findings, directive, directive + " is not enforced on an earlier release's data in {shards}",
-             replica.shard);
+      add_finding(findings, directive, directive + " is not enforced on an earlier release's data in {shards}",
+                  replica.id);
     };
     if (replica.stats.figures["maxmemory_unconfirmed_shards"] != 0) add("maxmemory");
     if (replica.stats.min_replicas_unconfirmed != 0) add("min-replicas-to-write");
@@ -454,15 +457,15 @@ void find_unconfirmed_limits(const Facts& facts, Findings& findings) {
 }
 
 template <bool has_expired>
-void find_certificates(const Facts& facts, Findings& findings) {
+void find_certificates(const NodeReport& report, Findings& findings) {
   constexpr int64_t kSecondsPerDay = 86'400;
-  if (!facts.settings->tls_contexts) return;
-  const std::set<cluster::CertificateExpiry> expiries = facts.settings->tls_contexts->expiries();
+  if (!report.settings->tls_contexts) return;
+  const std::set<cluster::CertificateExpiry> expiries = report.settings->tls_contexts->expiries();
   if (expiries.empty()) return;
   const auto first = expiries.begin();
-  const int64_t left_s = first->time_s - facts.now_ms / 1000;
-  if ((left_s < 0) != has_expired || left_s >= facts.settings->health.min_certificate_days * kSecondsPerDay) return;
-  report_own(facts, findings,
+  const int64_t left_s = first->time_s - report.now_ms / 1000;
+  if ((left_s < 0) != has_expired || left_s >= report.settings->health.min_certificate_days * kSecondsPerDay) return;
+  report_own(report, findings,
              StrCat("uses the certificate ", first->subject,
                     has_expired ? ", which expired at " : ", which expires at ", minute_text(first->time_s)));
 }

@@ -9,9 +9,11 @@
 
 #include "base/ids.h"
 
-namespace capstan::health {
+namespace capstan {
+struct NodeReport;
+}
 
-struct Facts;
+namespace capstan::health {
 
 // One occurrence of a problem.
 struct Finding {
@@ -32,7 +34,7 @@ enum class Severity : uint8_t { kCritical, kWarning };
 struct Check {
   std::string_view name;
   Severity severity;
-  void (*find)(const Facts&, Findings&);
+  void (*find)(const NodeReport&, Findings&);
   std::string_view meaning;  // Markdown, for the manual
   std::string_view remedy;
   bool counts_after_max_lag = false;  // the state is normal until it has lasted for health-max-lag

@@ -2,7 +2,7 @@
 
 #include <numeric>
 
-#include "server/admin/health/facts.h"
+#include "server/admin/node_report.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 
@@ -23,9 +23,9 @@ std::optional<int64_t> quantile_us(std::span<const uint64_t> buckets, double qua
   return bounds.back();
 }
 
-uint64_t stored_bytes(const Facts& facts) {
-  uint64_t bytes = facts.figures["aof_current_size"];
-  for (const ReplicaFacts& replica : facts.replicas) bytes += replica.stats.file_bytes + replica.feed.buffer_bytes;
+uint64_t stored_bytes(const NodeReport& report) {
+  uint64_t bytes = report.figures["aof_current_size"];
+  for (const ShardReport& replica : report.replicas()) bytes += replica.stats.file_bytes + replica.feed.buffer_bytes;
   return bytes;
 }
 
@@ -46,13 +46,13 @@ History::Totals History::read_totals(Node& node, int64_t monotonic_now_ms) {
 }
 
 // Samples are aligned to the wall clock, so that those of all nodes have the same times.
-void History::update(Node& node, const Facts& facts, int64_t monotonic_now_ms) {
-  const int64_t time_s = facts.now_ms / 1000 / kIntervalSeconds * kIntervalSeconds;
+void History::update(Node& node, const NodeReport& report, int64_t monotonic_now_ms) {
+  const int64_t time_s = report.now_ms / 1000 / kIntervalSeconds * kIntervalSeconds;
   const int64_t previous_s = std::exchange(time_s_, time_s);
   if (previous_s == 0) totals_.monotonic_ms = monotonic_now_ms;
   if (previous_s == 0 || previous_s == time_s) return;
   const Totals before = std::exchange(totals_, read_totals(node, monotonic_now_ms));
-  totals_.order_wait_ns = facts.figures["pipeline_order_wait_seconds"];
+  totals_.order_wait_ns = report.figures["pipeline_order_wait_seconds"];
   Buckets durations;
   std::ranges::transform(totals_.durations, before.durations, durations.begin(), std::minus());
   const auto elapsed_ms = static_cast<uint64_t>(std::max<int64_t>(monotonic_now_ms - before.monotonic_ms, 1));
@@ -63,8 +63,8 @@ void History::update(Node& node, const Facts& facts, int64_t monotonic_now_ms) {
   std::erase_if(samples_,
                 [=](const Sample& old) { return old.time_s >= time_s || old.time_s <= time_s - kKeptSeconds; });
   samples_.push_back({time_s, ((totals_.operations - before.operations) * 1000 + elapsed_ms / 2) / elapsed_ms,
-                      quantile_us(durations, 0.5), quantile_us(durations, 0.99), facts.figures["used_memory"],
-                      stored_bytes(facts), facts.disk_free_bytes, order_wait_ns / 1000 / elapsed_ms});
+                      quantile_us(durations, 0.5), quantile_us(durations, 0.99), report.figures["used_memory"],
+                      stored_bytes(report), report.disk.free_bytes, order_wait_ns / 1000 / elapsed_ms});
 }
 
 Rows History::rows(int64_t seconds) const {

@@ -9,11 +9,10 @@
 
 namespace capstan {
 class Node;
-}
+struct NodeReport;
+}  // namespace capstan
 
 namespace capstan::health {
-
-struct Facts;
 
 class History {
  public:
@@ -21,7 +20,7 @@ class History {
   static constexpr int64_t kKeptSeconds = 3600;
 
   // Takes a sample if one is due.
-  void update(Node& node, const Facts& facts, int64_t monotonic_now_ms);
+  void update(Node& node, const NodeReport& report, int64_t monotonic_now_ms);
   // The samples of the last `seconds`, oldest first.
   Rows rows(int64_t seconds) const;
 

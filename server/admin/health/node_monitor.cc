@@ -6,8 +6,8 @@
 #include "server/admin/health/client_survey.h"
 #include "server/admin/health/diagnosis.h"
 #include "server/admin/health/distances.h"
-#include "server/admin/health/facts.h"
 #include "server/admin/health/setup.h"
+#include "server/admin/node_report.h"
 #include "server/admin/writer_names.h"
 #include "server/execution/executor.h"
 #include "server/node/membership/membership.h"
@@ -17,6 +17,8 @@ namespace capstan::health {
 namespace {
 
 constexpr int64_t kSurveyTimeoutMs = 2000;
+// The checks run every second, so they use no part whose cost grows with keys, clients or subscriptions.
+constexpr ReportParts kCheckedParts{.disk = true, .health = true};
 
 bool is_valid_survey_answer(std::string_view bytes) { return decode_rows(bytes).has_value(); }
 
@@ -34,16 +36,16 @@ Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
 }
 
 // `maxmemory` is 0 if the node evicts nothing.
-Row eviction_row(const Facts& facts) {
-  const auto ignores_limit = [](const ReplicaFacts& replica) {
+Row eviction_row(const NodeReport& report) {
+  const auto ignores_limit = [](const ShardReport& replica) {
     return replica.stats.figures["maxmemory_unconfirmed_shards"] != 0;
   };
-  const auto& options = facts.settings->eviction;
-  const bool evicts = options.evicts() && std::ranges::none_of(facts.replicas, ignores_limit);
+  const auto& options = report.settings->eviction;
+  const bool evicts = options.evicts() && std::ranges::none_of(report.replicas(), ignores_limit);
   return Row()
       .set("maxmemory", evicts ? options.max_bytes : 0)
       .set("policy", options.policy.name)
-      .set("used", facts.figures["maxmemory_used"]);
+      .set("used", report.figures["maxmemory_used"]);
 }
 
 }  // namespace
@@ -81,35 +83,36 @@ void NodeMonitor::tick() {
   traffic_.tick();
   if (monotonic_ms() < next_check_ms_ || worker_.node().shutting_down()) return;
   next_check_ms_ = INT64_MAX;
-  gather_facts(worker_, [this](const Facts& facts) {
+  gather_report(worker_, kCheckedParts, [this](const NodeReport& report) {
     const int64_t now_ms = monotonic_ms();
     next_check_ms_ = now_ms + kCheckIntervalMs - Worker::kTickMs / 2;
-    problems_.update(facts, now_ms);
-    history_.update(worker_.node(), facts, now_ms);
+    problems_.update(report, now_ms);
+    history_.update(worker_.node(), report, now_ms);
   });
 }
 
 void NodeMonitor::answer(const Question& question, const TakeRows& done) {
-  const auto sign = [name = own_name(worker_.settings()), done](Rows rows) {
+  const auto sign = [name = own_node_name(worker_.settings()), done](Rows rows) {
     for (Row& row : rows) row.set("node", name);
     done(std::move(rows));
   };
   switch (question.topic) {
     case Topic::kProblems:
-      return gather_facts(worker_, [this, sign](const Facts& facts) {
-        problems_.update(facts, monotonic_ms());
+      return gather_report(worker_, kCheckedParts, [this, sign](const NodeReport& report) {
+        problems_.update(report, monotonic_ms());
         sign(problems_.rows());
       });
     case Topic::kHistory:
       return sign(history_.rows(question.limit));
     case Topic::kActivity:
-      return gather_facts(worker_, [sign](const Facts& facts) { sign(activity_rows(facts)); });
+      return gather_report(worker_, {.transactions = true, .health = true},
+                           [sign](const NodeReport& report) { sign(activity_rows(report)); });
     case Topic::kWriters:
-      return gather_facts(worker_, [sign](const Facts& facts) { sign(writer_rows(facts)); });
+      return gather_report(worker_, {}, [sign](const NodeReport& report) { sign(writer_rows(report)); });
     case Topic::kSetup:
-      return gather_facts(worker_, [sign](const Facts& facts) { sign(setup_rows(facts)); });
+      return gather_report(worker_, kCheckedParts, [sign](const NodeReport& report) { sign(setup_rows(report)); });
     case Topic::kEviction:
-      return gather_facts(worker_, [sign](const Facts& facts) { sign({eviction_row(facts)}); });
+      return gather_report(worker_, {}, [sign](const NodeReport& report) { sign({eviction_row(report)}); });
     case Topic::kSlowCommands:
       return gather_rows(worker_, slow_command_rows, question.limit, sign);
     case Topic::kHotKeys:

@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "resp/number.h"
-#include "server/admin/health/facts.h"
+#include "server/admin/node_report.h"
 #include "server/process/log.h"
 
 namespace capstan::health {
@@ -39,19 +39,19 @@ struct MergedProblem {
 
 }  // namespace
 
-void ProblemTracker::update(const Facts& facts, int64_t monotonic_now_ms) {
+void ProblemTracker::update(const NodeReport& report, int64_t monotonic_now_ms) {
   updated_ms_ = monotonic_now_ms;
   std::set<std::string_view> names;
   for (const Check& check : checks()) {
-    if (update(check, facts, problems_[&check])) names.insert(check.name);
+    if (update(check, report, problems_[&check])) names.insert(check.name);
   }
   const std::lock_guard lock(mutex_);
   names_.swap(names);
 }
 
-bool ProblemTracker::update(const Check& check, const Facts& facts, Problems& problems) const {
+bool ProblemTracker::update(const Check& check, const NodeReport& report, Problems& problems) const {
   Findings findings;
-  check.find(facts, findings);
+  check.find(report, findings);
   std::erase_if(problems, [&](const auto& known) {
     const bool has_ended = !findings.contains(known.first);
     if (has_ended && known.second.is_logged) log_warning("resolved " + log_text(check, known.second.finding));
@@ -62,7 +62,7 @@ bool ProblemTracker::update(const Check& check, const Facts& facts, Problems& pr
     Problem& problem = problems.try_emplace(subject, Problem{.since_ms = updated_ms_}).first->second;
     const int64_t age_ms = updated_ms_ - problem.since_ms;
     problem.finding = std::move(finding);
-    problem.counts = !check.counts_after_max_lag || age_ms >= facts.settings->health.max_lag_s * 1000;
+    problem.counts = !check.counts_after_max_lag || age_ms >= report.settings->health.max_lag_s * 1000;
     any_counts |= problem.counts;
     if (problem.counts && age_ms >= kLogAfterMs && !std::exchange(problem.is_logged, true))
       log_warning("problem " + log_text(check, problem.finding) + ". " +

@@ -11,7 +11,7 @@ namespace capstan::health {
 // Runs the checks, remembers when each problem began, and logs its beginning and its end. Belongs to worker 0.
 class ProblemTracker {
  public:
-  void update(const Facts& facts, int64_t monotonic_now_ms);
+  void update(const NodeReport& report, int64_t monotonic_now_ms);
   // For merge_problems().
   Rows rows() const;
   // The names of the problems at the last update. Any thread.
@@ -27,7 +27,7 @@ class ProblemTracker {
   using Problems = std::map<std::string, Problem>;  // by subject
 
   // Returns whether any of them counts.
-  bool update(const Check& check, const Facts& facts, Problems& problems) const;
+  bool update(const Check& check, const NodeReport& report, Problems& problems) const;
 
   std::map<const Check*, Problems> problems_;
   int64_t updated_ms_ = 0;

@@ -9,8 +9,8 @@
 
 #include "base/version.h"
 #include "cluster/net/address.h"
-#include "server/admin/health/facts.h"
 #include "server/admin/health/problems.h"
+#include "server/admin/node_report.h"
 #include "server/config/cluster_port.h"
 #include "server/process/platform.h"
 
@@ -22,39 +22,39 @@ void report_setup(Findings& findings, const std::string& message) { findings[mes
 
 // ---- the machine
 
-void find_file_system(const Facts& facts, Findings& findings, const std::map<uint32_t, const char*>& names) {
+void find_file_system(const NodeReport& report, Findings& findings, const std::map<uint32_t, const char*>& names) {
   struct statfs status {};
-  if (::statfs(facts.settings->directory.c_str(), &status) != 0) return;
+  if (::statfs(report.settings->directory.c_str(), &status) != 0) return;
   if (const auto found = names.find(static_cast<uint32_t>(status.f_type)); found != names.end())
     report_setup(findings, absl::StrCat("the data directory is on ", found->second));
 }
 
-void find_volatile_storage(const Facts& facts, Findings& findings) {
-  find_file_system(facts, findings,
+void find_volatile_storage(const NodeReport& report, Findings& findings) {
+  find_file_system(report, findings,
                    {{TMPFS_MAGIC, "tmpfs, which a reboot empties"},
                     {RAMFS_MAGIC, "ramfs, which a reboot empties"},
                     {OVERLAYFS_SUPER_MAGIC, "an overlay file system, which is deleted with its container"}});
 }
 
-void find_network_storage(const Facts& facts, Findings& findings) {
+void find_network_storage(const NodeReport& report, Findings& findings) {
   constexpr uint32_t kCifs = 0xff534d42, kSmb2 = 0xfe534d42, kCeph = 0x00c36400;  // older headers lack them
-  find_file_system(facts, findings,
+  find_file_system(report, findings,
                    {{NFS_SUPER_MAGIC, "NFS"}, {kCifs, "SMB"}, {kSmb2, "SMB"}, {kCeph, "CephFS"}, {V9FS_MAGIC, "9P"}});
 }
 
 // The server raises its soft limit by itself.
-void find_low_file_limit(const Facts&, Findings& findings) {
+void find_low_file_limit(const NodeReport&, Findings& findings) {
   rlimit limit{};
   if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_max < Settings().max_clients)
     report_setup(findings, absl::StrCat("the server may open only ", limit.rlim_max, " files and connections"));
 }
 
-void find_single_node(const Facts& facts, Findings& findings) {
-  if (!facts.settings->cluster) report_setup(findings, "this node has the only copy of the data");
+void find_single_node(const NodeReport& report, Findings& findings) {
+  if (!report.settings->cluster) report_setup(findings, "this node has the only copy of the data");
 }
 
-void find_unsynced_journal(const Facts& facts, Findings& findings) {
-  if (facts.settings->append_fsync == Fsync::kNo)
+void find_unsynced_journal(const NodeReport& report, Findings& findings) {
+  if (report.settings->append_fsync == Fsync::kNo)
     report_setup(
         findings,
         "with appendfsync no, a power failure can lose many acknowledged writes, except a cluster's STRONG ones");
@@ -74,15 +74,15 @@ Finding find_shared_fate(const std::string& place, const std::set<std::string>& 
 }
 
 // Among fewer than three zones, one always has half of the voters.
-void find_zone_majority(const Facts& facts, Findings& findings) {
-  if (!facts.map) return;
+void find_zone_majority(const NodeReport& report, Findings& findings) {
+  if (!report.map) return;
   for (const bool with_racks : {false, true}) {
     std::map<std::string, std::set<std::string>> zones;
-    for (const cluster::Node& node : facts.map->nodes) {
+    for (const cluster::Node& node : report.map->nodes) {
       if (!node.zone.empty()) zones[with_racks ? node.zone : std::string(node.data_centre())].insert(node.name);
     }
     for (const auto& [zone, nodes] : zones) {
-      const Finding finding = find_shared_fate("zone " + zone, nodes, *facts.map);
+      const Finding finding = find_shared_fate("zone " + zone, nodes, *report.map);
       if (zones.size() >= 3 && !finding.shards.empty()) findings[zone] = finding;
     }
   }
@@ -90,8 +90,8 @@ void find_zone_majority(const Facts& facts, Findings& findings) {
 
 // ---- access
 
-bool serves_other_machines(const Facts& facts) {
-  return !binds_only_loopback(*facts.settings) && !(facts.settings->protected_mode && facts.is_default_user_open);
+bool serves_other_machines(const NodeReport& report) {
+  return !binds_only_loopback(*report.settings) && !(report.settings->protected_mode && report.is_default_user_open);
 }
 
 bool has_plain_port(const Settings& settings) {
@@ -105,34 +105,34 @@ bool has_nodes_off_loopback(const Settings& settings) {
   return settings.cluster && std::ranges::any_of(settings.cluster->all, is_remote);
 }
 
-void find_missing_password(const Facts& facts, Findings& findings) {
-  const Settings& settings = *facts.settings;
+void find_missing_password(const NodeReport& report, Findings& findings) {
+  const Settings& settings = *report.settings;
   const bool admits_anyone =
       has_plain_port(settings) ||
       (settings.has_tls_port() && settings.tls.client_certificate != cluster::ClientCertificate::kRequired);
-  if (facts.is_any_user_open && serves_other_machines(facts) && admits_anyone)
+  if (report.is_any_user_open && serves_other_machines(report) && admits_anyone)
     report_setup(findings, "clients on other machines need no password");
 }
 
-void find_missing_secret(const Facts& facts, Findings& findings) {
-  if (is_cluster_port_open(*facts.settings))
+void find_missing_secret(const NodeReport& report, Findings& findings) {
+  if (is_cluster_port_open(*report.settings))
     report_setup(findings, "other machines can join the cluster without a secret");
 }
 
-void find_plain_clients(const Facts& facts, Findings& findings) {
-  if (serves_other_machines(facts) && has_plain_port(*facts.settings))
+void find_plain_clients(const NodeReport& report, Findings& findings) {
+  if (serves_other_machines(report) && has_plain_port(*report.settings))
     report_setup(findings, "clients on other machines can connect without TLS");
 }
 
-void find_plain_links(const Facts& facts, Findings& findings) {
-  if (has_nodes_off_loopback(*facts.settings) && !facts.settings->tls_cluster)
+void find_plain_links(const NodeReport& report, Findings& findings) {
+  if (has_nodes_off_loopback(*report.settings) && !report.settings->tls_cluster)
     report_setup(findings, "the traffic between nodes is not encrypted");
 }
 
-void find_temporary_access(const Facts& facts, Findings& findings) {
-  const Settings& settings = *facts.settings;
+void find_temporary_access(const NodeReport& report, Findings& findings) {
+  const Settings& settings = *report.settings;
   if (!settings.acl_recovery_password.empty()) report_setup(findings, "acl-recovery-password is set");
-  if (facts.has_previous_secret && facts.awaited_for_secret.empty())
+  if (report.has_previous_secret && report.awaited_for_secret.empty())
     report_setup(findings, "the previous cluster secret is still accepted");
 }
 
@@ -183,11 +183,11 @@ std::vector<Check> setup_checks() {
 }
 
 // Containers share the boot id of their machine, whatever their names and addresses are.
-Rows setup_rows(const Facts& facts) {
+Rows setup_rows(const NodeReport& report) {
   Rows rows{Row().set("version", kCapstanVersion).set("machine", current_platform().boot_identity())};
   for (const Check& check : kSetupChecks) {
     Findings findings;
-    check.find(facts, findings);
+    check.find(report, findings);
     for (const auto& [subject, finding] : findings) rows.push_back(problem_row(check, subject, finding, 0));
   }
   return rows;

@@ -15,7 +15,7 @@ namespace capstan::health {
 std::vector<Check> setup_checks();
 
 // One row with this node's "version" and "machine", and a problem_row() for each finding.
-Rows setup_rows(const Facts& facts);
+Rows setup_rows(const NodeReport& report);
 
 // These take the setup_rows() of all nodes, each with the further field "node". `map` is nullptr on a single node.
 Rows merge_setup(const Rows& reported, const cluster::MapSnapshot& map);

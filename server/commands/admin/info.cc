@@ -53,14 +53,6 @@ std::vector<const InfoSection*> sentinel_sections(std::span<const std::string_vi
   return sections;
 }
 
-std::vector<ShardStatus> statuses(const NodeReport& report) {
-  std::vector<ShardStatus> all;
-  for (const WorkerReport& worker : report) {
-    for (const ShardReport& shard : worker.shards) all.push_back(shard.status);
-  }
-  return all;
-}
-
 using ReportText = std::function<std::string(const InfoContext&)>;
 
 // What a report needs of its session, which may be gone by then.
@@ -72,29 +64,26 @@ struct ReportReader {
 };
 
 // Returns the function that gathers the report and replies, once the node's role is chosen.
-std::function<void(ReportedRole)> report_sender(const Session& session, const ReportText& text_of, bool shows_role) {
+std::function<void(ReportedRole)> report_sender(const Session& session, ReportParts parts, const ReportText& text_of,
+                                                bool shows_role) {
   ReportReader reader{{session.listener, session.local_address, session.tls},
                       session.default_level(session.host.settings()),
                       appears_standalone(session),
                       std::nullopt};
   if (shows_role && session.library.has(Quirk::kRemembersRole)) reader.remembering_client = session.id;
-  return [&home = worker_of(session), text_of, reader, later = LaterReply(session)](ReportedRole rule) {
-    gather_report(home, [text_of, reader, later, rule](Worker& worker, const NodeReport& report) {
-      const SettingsSnapshot settings = worker.node().settings();
+  return [&home = worker_of(session), parts, text_of, reader, later = LaterReply(session)](ReportedRole rule) {
+    const auto reply = [&home, text_of, reader, later, rule](const NodeReport& report) {
       const SentinelView::Client& client = reader.client;
-      const Topology topology = topology_of(worker, statuses(report), client.tls);
-      const ReportedRole role = role_for_level(rule, reader.level, topology, *settings);
+      const ReportedRole role = role_for_level(rule, reader.level, report.topology, *report.settings);
       if (reader.remembering_client)
-        worker.clients().promotions().note_report(*reader.remembering_client, role,
-                                                  replication_of(topology, role).leads);
-      const MemoryUse memory = memory_use();
-      const Figures figures = total_figures(worker, report, memory);
-      const std::string text = text_of({worker.node(), *settings, report, figures, topology, memory, worker.now_ms(),
-                                        client, role, reader.is_standalone});
+        home.clients().promotions().note_report(*reader.remembering_client, role,
+                                                replication_of(report.topology, role).leads);
+      const std::string text = text_of({home.node(), report, client, role, reader.is_standalone});
       later.compose([&](resp::Writer& writer) {
         client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
       });
-    });
+    };
+    gather_report(home, parts, reply, reader.client.tls);
   };
 }
 
@@ -113,7 +102,9 @@ Outcome info(Call& call) {
     return must_wait ? absl::StrReplaceAll(text.text(), {{"\nloading:0", "\nloading:1"}}) : text.text();
   };
   const auto is_replication = [](const InfoSection* section) { return same_word(section->title, "replication"); };
-  auto send = report_sender(*call.session, text_of, std::ranges::any_of(sections, is_replication));
+  const ReportParts parts{
+      .clients = true, .keys = true, .commands = std::ranges::any_of(sections, &InfoSection::needs_commands)};
+  auto send = report_sender(*call.session, parts, text_of, std::ranges::any_of(sections, is_replication));
   const bool only_replication = call.args.size() == 2 && same_word(call.args[1], "replication");
   only_replication ? choose_reported_role(*call.session, std::move(send)) : send(reported_role(*call.session));
   return Outcome::kLater;
@@ -137,7 +128,7 @@ constexpr CommandSpec kCommands[] = {
 }  // namespace
 
 Outcome capstan_metrics(Call& call) {
-  report_sender(*call.session, metrics_text, false)(ReportedRole::kOwn);
+  report_sender(*call.session, {.clients = true, .keys = true, .disk = true}, metrics_text, false)(ReportedRole::kOwn);
   return Outcome::kLater;
 }
 

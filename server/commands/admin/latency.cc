@@ -178,14 +178,13 @@ void write_histogram(resp::Writer& writer, const CommandSpec& spec, const Comman
 
 Outcome histogram(Call& call) {
   const LaterReply later(*call.session);
-  gather_report(worker_of(*call.session),
-                [later, chosen = chosen_commands(call.args.subspan(2))](Worker&, const NodeReport& report) {
-                  const std::vector<CommandCounters> totals = command_totals(report);
+  gather_report(worker_of(*call.session), {.commands = true},
+                [later, chosen = chosen_commands(call.args.subspan(2))](const NodeReport& report) {
                   resp::OutputBuffer out;
                   resp::Writer writer(out, later.protocol());
                   size_t written = 0;
                   for (const CommandSpec* const spec : chosen) {
-                    const CommandCounters& command = totals[spec->number.value()];
+                    const CommandCounters& command = report.by_command[spec->number.value()];
                     if (command.calls == 0) continue;
                     write_histogram(writer, *spec, command);
                     ++written;

@@ -57,22 +57,19 @@ Outcome usage(Call& call) {
 struct DataSize {
   uint64_t keys = 0;
   uint64_t bytes = 0;  // of rows in memory
-  uint64_t client_bytes = 0;
 };
 
 DataSize data_size(const NodeReport& report) {
   DataSize size;
-  for (const WorkerReport& worker : report) {
-    size.client_bytes += worker.figures["mem_clients_normal"];
-    for (const ShardReport& shard : worker.shards) {
-      size.bytes += shard.memory_bytes;
-      for (const uint64_t keys : shard.keys) size.keys += keys;
-    }
+  for (const ShardReport& shard : report.shards) {
+    size.bytes += shard.memory_bytes;
+    for (const uint64_t keys : shard.keys) size.keys += keys;
   }
   return size;
 }
 
-void write_memory_stats(resp::Writer& writer, const NodeReport& report, const MemoryUse& use) {
+void write_memory_stats(resp::Writer& writer, const NodeReport& report) {
+  const MemoryUse& use = report.memory;
   const DataSize data = data_size(report);
   const auto real = [&writer](std::string_view name, double value) {
     writer.bulk(name);
@@ -83,7 +80,7 @@ void write_memory_stats(resp::Writer& writer, const NodeReport& report, const Me
   write_entry(writer, "peak.allocated", use.peak_bytes);
   write_entry(writer, "total.allocated", use.used_bytes);
   write_entry(writer, "startup.allocated", use.startup_bytes);
-  write_entry(writer, "clients.normal", data.client_bytes);
+  write_entry(writer, "clients.normal", report.figures["mem_clients_normal"]);
   write_entry(writer, "overhead.total", overhead);
   write_entry(writer, "keys.count", data.keys);
   write_entry(writer, "keys.bytes-per-key", data.keys == 0 ? 0 : data.bytes / data.keys);
@@ -100,8 +97,8 @@ void write_memory_stats(resp::Writer& writer, const NodeReport& report, const Me
 
 Outcome stats(Call& call) {
   const LaterReply later(*call.session);
-  gather_report(worker_of(*call.session), [later](Worker&, const NodeReport& report) {
-    later.compose([&](resp::Writer& writer) { write_memory_stats(writer, report, memory_use()); });
+  gather_report(worker_of(*call.session), {.clients = true, .keys = true}, [later](const NodeReport& report) {
+    later.compose([&](resp::Writer& writer) { write_memory_stats(writer, report); });
   });
   return Outcome::kLater;
 }

@@ -1,7 +1,5 @@
 #include "server/commands/admin/cluster/transaction_list.h"
 
-#include <algorithm>
-
 #include "server/admin/node_report.h"
 #include "server/client/session.h"
 #include "server/commands/admin/cluster/map_replies.h"
@@ -23,15 +21,11 @@ void write_transaction_entry(const TransactionEntry& entry, resp::Writer& writer
 }  // namespace
 
 Outcome capstan_transactions(Call& call) {
-  gather_report(worker_of(*call.session), [later = LaterReply(*call.session)](Worker&, const NodeReport& report) {
-    std::vector<const TransactionEntry*> entries;
-    for (const WorkerReport& worker : report) {
-      for (const TransactionEntry& entry : worker.transactions) entries.push_back(&entry);
-    }
-    std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
+  const LaterReply later(*call.session);
+  gather_report(worker_of(*call.session), {.transactions = true}, [later](const NodeReport& report) {
     later.compose([&](resp::Writer& writer) {
-      writer.array(entries.size());
-      for (const TransactionEntry* const entry : entries) write_transaction_entry(*entry, writer);
+      writer.array(report.transactions.size());
+      for (const TransactionEntry& entry : report.transactions) write_transaction_entry(entry, writer);
     });
   });
   return Outcome::kLater;
