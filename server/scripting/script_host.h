@@ -8,7 +8,7 @@
 #include <string>
 
 #include "server/eval/evaluation.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 
