@@ -15,7 +15,9 @@ namespace capstan::lmdb_store {
 // It is no DamagedData, whose handlers mark keys as lost.
 struct ColdData {
   Table table;
-  std::vector<std::string> keys;  // the entry that was needed, and others that the work will probably need
+  // The entry that was needed, and others that the work will probably need. Empty if the thrower lacks rows instead,
+  // and has listed them for the catcher.
+  std::vector<std::string> keys;
 };
 
 // Belongs to a thread. Scopes nest, and the innermost one counts.

@@ -74,21 +74,18 @@ bool ChangedKeys::update_state(KeyState& state, const ElementEffect& effect, boo
   return true;
 }
 
-ChangedKey* ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, TableRow* row) {
+ChangedKey& ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, TableRow* row) {
   const auto [cached, is_new] = cache_.try_emplace({key.database, effect.key});
   ChangedKey& changed = cached->second;
   const bool lost_base = std::exchange(changed.needs_base, false) && !lay_over_again(changed, effect, pending, row);
   if (is_new || lost_base) {
     changed.collection = join_collection(key, effect, pending, row);
     if (!changed.collection) changed.long_string = join_long_string(effect, pending, row);
-    if (!changed.collection && !changed.long_string && !join_state(effect, pending, row, changed.state)) {
-      cache_.erase(cached);
-      return nullptr;
-    }
+    if (!changed.collection && !changed.long_string) join_state(effect, pending, row, changed.state);
   }
   if (ChangedString::reads_faster_than(changed.state))
     changed.long_string = std::make_unique<ChangedString>(std::exchange(changed.state, {}));
-  return &changed;
+  return changed;
 }
 
 // Returns nullptr unless the result is a collection of one kind.
@@ -154,17 +151,15 @@ std::unique_ptr<ChangedString> ChangedKeys::join_long_string(const KeyEffect& ef
   return changed && changed->apply(effect, writes_.head()) ? std::move(changed) : nullptr;
 }
 
-// Returns false if rows must be fetched first.
-bool ChangedKeys::join_state(const KeyEffect& effect, const PendingKey* pending, const TableRow* row, KeyState& out) {
+void ChangedKeys::join_state(const KeyEffect& effect, const PendingKey* pending, const TableRow* row, KeyState& out) {
   if (!removes_all(effect)) {
     if (pending != nullptr) {
       out = pending->state();
-    } else if (row != nullptr && !rows_.decode(*row, out)) {
-      return false;
+    } else if (row != nullptr) {
+      rows_.decode(*row, out);
     }
   }
   out.apply(effect, writes_.head(), Replay::kNo);
-  return true;
 }
 
 void ChangedKeys::add_to_history(const KeyRef& key) {

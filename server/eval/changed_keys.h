@@ -45,8 +45,8 @@ class ChangedKeys {
   void clear(Database database);
 
   // Returns the key with `effect`, its part of the write set, joined over `pending`, or else over `row`. Both may be
-  // nullptr. Returns nullptr if rows must be fetched first.
-  ChangedKey* join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, lmdb_store::TableRow* row);
+  // nullptr.
+  ChangedKey& join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, lmdb_store::TableRow* row);
 
   // The result is valid until reset(), or the first clear() of any database.
   DatabaseHistory& history(Database database);
@@ -84,7 +84,7 @@ class ChangedKeys {
                       lmdb_store::TableRow* row);
   std::unique_ptr<ChangedString> join_long_string(const KeyEffect& effect, const PendingKey* pending,
                                                   const lmdb_store::TableRow* row);
-  bool join_state(const KeyEffect& effect, const PendingKey* pending, const lmdb_store::TableRow* row, KeyState& out);
+  void join_state(const KeyEffect& effect, const PendingKey* pending, const lmdb_store::TableRow* row, KeyState& out);
   bool update_state(KeyState& state, const ElementEffect& effect, bool again) const;
 
   lmdb_store::Keyspace& keyspace_;

@@ -14,7 +14,7 @@ BOOST_AUTO_TEST_CASE(a_joined_key_follows_further_changes) {
   const KeyRef key(0, "key");
   EvaluationState state(keyspace());
   state.writes.effects.record().dot = {kRaftLog, 1};
-  const auto join = [&] { return state.changes.join(key, *state.writes.effects.find(0, "key"), nullptr, nullptr); };
+  const auto join = [&] { return &state.changes.join(key, *state.writes.effects.find(0, "key"), nullptr, nullptr); };
   state.changes.add(key, {.kind = ElementKind::kMember, .id = "a"});
   const ChangedCollection* const set = join()->collection.get();
   state.changes.add(key, {.kind = ElementKind::kMember, .id = "b"});

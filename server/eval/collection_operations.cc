@@ -15,7 +15,6 @@ static uint64_t first_hashed_word(ElementKind kind, uint64_t word) {
 
 CollectionRead CollectionOperations::find(const KeyRef& key, ElementKind kind) {
   const LoadedKey& loaded = state_.view.load_resolved(key);
-  if (!loaded.resident) return {Lookup::kNotResident};
   if (!loaded.exists) return {Lookup::kMissing};
   if (loaded.kind != kind) return {Lookup::kWrongType};
   return {Lookup::kFound, state_.view.element_count()};

@@ -167,14 +167,14 @@ void DatabaseOperations::merge_changed_keys(Database database, uint64_t from, si
     const LoadedKey& loaded = state_.view.load(KeyRef(database, key.name));
     if (loaded.exists) {
       scanned_.push_back({std::move(key.name), loaded.kind});
-    } else if (loaded.resident) {
+    } else {
       written_keys(database).erase({key.position, key.name});
     }
     state_.view.invalidate();  // another name may reuse the address
   }
 }
 
-Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out) {
+void DatabaseOperations::scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out) {
   state_.dependencies.add_all_keys();
   scanned_.clear();
   uint64_t next = is_cleared(database) ? 0 : scan_applied(database, cursor, positions);
@@ -187,7 +187,6 @@ Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t posi
   }
   state_.writes.memory.charge_allocated(bytes);
   cursor = next;
-  return Lookup::kFound;
 }
 
 bool DatabaseOperations::read_ahead(Database database, uint64_t cursor, uint64_t positions) {
@@ -229,9 +228,8 @@ bool DatabaseOperations::find_written_key(Database database, std::string_view& k
   DatabaseHistory::KeysByPosition& written = written_keys(database);
   for (auto at = written.begin(); at != written.end();) {
     key = at->second;
-    const LoadedKey& loaded = state_.view.load(KeyRef(database, key));
-    if (loaded.exists) return true;
-    at = loaded.resident ? written.erase(at) : std::next(at);
+    if (state_.view.load(KeyRef(database, key)).exists) return true;
+    at = written.erase(at);
   }
   return false;
 }

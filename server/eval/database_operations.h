@@ -32,8 +32,8 @@ class DatabaseOperations {
   uint64_t count(Database database);
   // Appends the live keys of at least `positions` positions from `cursor` on, and advances the cursor (53 bits: the
   // slot, then 39 bits of the hash). 0 is the start and the end. A key that exists from the first call to the last is
-  // returned exactly once. The names are valid until the next call. Returns kFound.
-  Lookup scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out);
+  // returned exactly once. The names are valid until the next call.
+  void scan(Database database, uint64_t& cursor, size_t positions, std::vector<Scanned>& out);
   // Finds a live key near a cursor from random_cursor(), or returns kMissing. The name is valid until the next call.
   // The two steps are separate so that the caller can read ahead from the cursor.
   Lookup random_key(Database database, uint64_t cursor, std::string_view& key);

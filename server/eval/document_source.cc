@@ -8,7 +8,7 @@ namespace {
 
 lmdb_store::ElementsReader* document_elements(KeyView& view, const KeyRef& key) {
   const LoadedKey& loaded = view.load(key);
-  return loaded.resident && loaded.exists && loaded.kind == ElementKind::kJson ? &view.elements() : nullptr;
+  return loaded.exists && loaded.kind == ElementKind::kJson ? &view.elements() : nullptr;
 }
 
 // Takes the sibling of that age from each element, where 0 is the newest.
@@ -124,7 +124,7 @@ EvaluatedDocument::EvaluatedDocument(EvaluationState& state, const KeyRef& key)
   const LoadedKey& loaded = state.view.load(key);
   unfinished_ = state.writes.dot();
   memory_ = &state.writes.memory;
-  may_have_edits_ = loaded.resident && loaded.exists && loaded.kind == ElementKind::kJson &&
+  may_have_edits_ = loaded.exists && loaded.kind == ElementKind::kJson &&
                     (loaded.is_decoded || (loaded.collection_form.met & lmdb_store::kMetEdits) != 0);
   if (!may_have_edits_ || !loaded.is_collection || !loaded.is_applied()) return;
   // The digest covers the dots of all versions. The timestamp tells apart equal dots from before a restore.

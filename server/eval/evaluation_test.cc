@@ -213,7 +213,7 @@ class Strings {
       const std::string bytes(1 + random_.below(3), static_cast<char>('0' + random_.below(10)));
       if (!text_) text_.emplace();
       splice(*text_, offset, bytes);
-      BOOST_REQUIRE((evaluation_.strings().splice(key_, offset, evaluation_.keep(bytes)) == Lookup::kFound));
+      evaluation_.strings().splice(key_, offset, evaluation_.keep(bytes));
     }
   }
 
@@ -268,7 +268,7 @@ BOOST_AUTO_TEST_CASE(a_large_string_is_changed_in_place) {
     records.apply_all();
     records.begin();
     for (uint64_t i = 0; i < 10000; ++i) {
-      BOOST_REQUIRE((evaluation.strings().splice(KeyRef(0, evaluation.keep("key")), 1000 * i, "y") == Lookup::kFound));
+      evaluation.strings().splice(KeyRef(0, evaluation.keep("key")), 1000 * i, "y");
       BOOST_REQUIRE_EQUAL(evaluation.strings().range(key, 1000 * i, 2).value, "yx");
     }
   }

@@ -148,9 +148,8 @@ void KeyOperations::expect_copy(const LoadedKey& source) {
   });
 }
 
-Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
+void KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
   const LoadedKey& source = state_.view.load_resolved(from);
-  if (!source.resident) return Lookup::kNotResident;
   const ElementKind source_kind = source.kind;
   const int64_t expiry = expire_at_ms(from);
   expect_copy(source);
@@ -159,8 +158,8 @@ Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
     decoded = source.long_string->state();
   } else if (source.is_decoded || source.changed != nullptr) {
     decoded = source.is_decoded ? *source.state : source.changed->state();
-  } else if (!state_.view.decode_row(decoded)) {
-    return Lookup::kNotResident;
+  } else {
+    state_.view.decode_row(decoded);
   }
   Effects& effects = state_.writes.effects;
   std::vector<Element> copies;
@@ -191,7 +190,6 @@ Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
   }
   if (expiry != kNeverExpires) state_.writer.put_ttl(to, expiry);
   state_.view.invalidate();
-  return Lookup::kFound;
 }
 
 }  // namespace capstan

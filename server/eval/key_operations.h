@@ -15,9 +15,9 @@ class KeyOperations {
  public:
   explicit KeyOperations(EvaluationState& state) : state_(state) {}
 
-  // False: the key's row is not in memory, and the command returns Outcome::kFetch. The rows of the keys that the
-  // command's table row names are always there.
-  bool resident(const KeyRef& key) { return state_.view.load(key).resident; }
+  // False: the key's row is now in RowReader::missing(), and the command returns Outcome::kFetch. It lets a command
+  // fetch keys together that its arguments do not name. Reads are correct without it.
+  bool resident(const KeyRef& key) { return state_.view.load_if_resident(key); }
   bool exists(const KeyRef& key) { return state_.view.load(key).exists; }
   // Returns the visible type, or nullopt for a missing key.
   std::optional<ElementKind> kind(const KeyRef& key);
@@ -45,8 +45,8 @@ class KeyOperations {
   bool remove(const KeyRef& key);
   // Sets the TTL (Unix time in ms), or removes it with kNeverExpires. Precondition: exists(key).
   void set_expiry(const KeyRef& key, int64_t expire_at_ms);
-  // Replaces `to` by a copy of `from`, TTL included. Returns kFound or kNotResident. Precondition: exists(from).
-  Lookup copy(const KeyRef& from, const KeyRef& to);
+  // Replaces `to` by a copy of `from`, TTL included. Precondition: exists(from).
+  void copy(const KeyRef& from, const KeyRef& to);
 
  private:
   bool rewrite(const KeyRef& key);

@@ -12,8 +12,8 @@ namespace capstan {
 using lmdb_store::ElementsReader;
 
 // A damaged key that the write set has removed reads as missing, so that it can be replaced.
-[[gnu::always_inline]] inline lmdb_store::FoundRow KeyView::find_row(const KeyRef& key) try {
-  return rows_.find(key);
+[[gnu::always_inline]] inline lmdb_store::FoundRow KeyView::find_row(const KeyRef& key, bool must_read) try {
+  return rows_.find(key, must_read);
 } catch (const lmdb_store::DamagedData&) {
   invalidate();
   const KeyEffect* const effect = writes_.effects.find(key.database, key.name);
@@ -21,29 +21,31 @@ using lmdb_store::ElementsReader;
   return {};
 }
 
-const LoadedKey& KeyView::load_anew(const KeyRef& key) {
+bool KeyView::load_anew(const KeyRef& key, bool must_read) {
   if (guard_ != nullptr) [[unlikely]]
     guard_->check(key);
   dependencies_.add_key(key);
   unresolved_ = has_state_elements_ = has_reordered_ = false;
-  key_.resident = true;
   key_.exists = key_.hidden = key_.has_only_ttl = key_.fields_expired = key_.is_decoded = key_.is_collection = false;
   key_.kind = ElementKind::kString;
   key_.expire_at_ms = key_.first_deadline_ms = kNeverExpires;
   key_.changed = nullptr;
   key_.long_string = nullptr;
   const uint64_t store_reads = keyspace_.rows().store_reads();
-  const lmdb_store::FoundRow found = find_row(key);
+  lmdb_store::FoundRow found = find_row(key, false);
+  const PendingKey* const pending = dependencies_.read_pending(key);
+  // A pending state replaces the row.
+  if (found.presence == lmdb_store::Presence::kUnknown && pending == nullptr) [[unlikely]] {
+    invalidate();
+    if (!must_read) {
+      rows_.request(key);
+      return false;
+    }
+    found = find_row(key, true);
+  }
   if (keyspace_.rows().store_reads() != store_reads && found.row) [[unlikely]]
     writes_.memory.charge_allocated(found.row->allocated_bytes());
   key_.row = found.row;
-  const PendingKey* const pending = dependencies_.read_pending(key);
-  if (found.presence == lmdb_store::Presence::kUnknown && pending == nullptr) {
-    rows_.request(key);
-    key_.resident = false;
-    invalidate();
-    return key_;
-  }
   if (found.row && lookups_.counts_as_use()) keyspace_.rows().use(*found.row);
   const Effects& effects = writes_.effects;
   if (ChangedCollection* const guest = guests_ != nullptr ? find_guest(key) : nullptr) [[unlikely]] {
@@ -59,10 +61,10 @@ const LoadedKey& KeyView::load_anew(const KeyRef& key) {
     load_row(key);
   }
   lookups_.count(key_.exists);
-  name_ = key_.resident ? key.name.data() : nullptr;
+  name_ = key.name.data();
   name_size_ = key.name.size();
   database_ = key.database;
-  return key_;
+  return true;
 }
 
 [[gnu::noinline]] ChangedCollection* KeyView::find_guest(const KeyRef& key) const {
@@ -95,7 +97,7 @@ inline void KeyView::set_info(const lmdb_store::KeyInfo& info) {
     key_.is_decoded = true;
     key_.state = &key_.row_state;
     key_.row_state = {};
-    if (!decode_row(key_.row_state)) return;
+    decode_row(key_.row_state);
     key_.has_only_ttl = !key_.exists && !key_.row_state.empty();
   }
   hide_if_expired(key, info.expired);
@@ -108,16 +110,10 @@ void KeyView::load_pending(const KeyRef& key, const PendingKey& pending) {
 }
 
 void KeyView::load_changed(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending) {
-  ChangedKey* const changed = changes_.join(key, effect, pending, key_.row);
-  if (changed == nullptr) {
-    key_.resident = false;
-  } else if (changed->long_string) {
-    load_long_string(key, *changed->long_string);
-  } else if (changed->collection) {
-    load_collection(key, *changed->collection);
-  } else {
-    load_state(key, changed->state);
-  }
+  ChangedKey& changed = changes_.join(key, effect, pending, key_.row);
+  if (changed.long_string) return load_long_string(key, *changed.long_string);
+  if (changed.collection) return load_collection(key, *changed.collection);
+  load_state(key, changed.state);
 }
 
 void KeyView::load_collection(const KeyRef& key, ChangedCollection& changed) {
@@ -207,12 +203,6 @@ void KeyView::resolve_type_and_ttl(const KeyRef& key) {
   // ConflictResolver::read_string() resolves a string's TTL together with its value.
   const ElementState* const ttl = key_.state->find(ElementKind::kTtl);
   if (ttl != nullptr && key_.kind != ElementKind::kString) conflicts_.read_ttl(key, ttl->versions, key_.expire_at_ms);
-}
-
-bool KeyView::decode_row(KeyState& out) {
-  if (rows_.decode(*key_.row, out)) return true;
-  key_.resident = false;
-  return false;
 }
 
 uint64_t KeyView::element_count() const {

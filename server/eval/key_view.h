@@ -20,7 +20,6 @@ namespace capstan {
 // A key has one of three representations: `state` if is_decoded, `collection_form` if is_collection, and otherwise
 // `string_form`.
 struct LoadedKey {
-  bool resident = true;  // false: rows must be fetched, and the other fields mean nothing
   bool exists = false;
   bool hidden = false;          // the key has expired, and the write set does not remove it
   bool has_only_ttl = false;    // the key does not exist, but a TTL is left of it
@@ -61,12 +60,13 @@ class KeyView {
         notifier_(notifier),
         changes_(changes) {}
 
-  // The next load() overwrites the result. Throws lmdb_store::DamagedData, and KeyBusy from the guard.
+  // The next load() overwrites the result. Throws lmdb_store::DamagedData and ColdData, and KeyBusy from the guard.
   const LoadedKey& load(const KeyRef& key) {
-    const bool is_loaded =
-        name_ == key.name.data() && name_size_ == key.name.size() && database_ == key.database && name_ != nullptr;
-    return is_loaded ? key_ : load_anew(key);
+    if (!is_loaded(key)) load_anew(key, true);
+    return key_;
   }
+  // As load(), but if the key's row is only on disk, it adds that to RowReader::missing() and returns false.
+  bool load_if_resident(const KeyRef& key) { return is_loaded(key) || load_anew(key, false); }
   // As load(), for a command that depends on the key's type or TTL. It reports conflicts of those to the resolver.
   const LoadedKey& load_resolved(const KeyRef& key) {
     load(key);
@@ -77,8 +77,8 @@ class KeyView {
   void invalidate() { name_ = nullptr; }
 
   // --- the loaded key, which must exist
-  // Decodes the applied row. Returns false if rows must be fetched first.
-  bool decode_row(KeyState& out);
+  // Decodes the applied row.
+  void decode_row(KeyState& out) { rows_.decode(*key_.row, out); }
   uint64_t element_count() const;
   lmdb_store::ElementsReader& elements();
   // As elements(), for a command that depends on their order, which the policy for conflicting scores decides.
@@ -110,8 +110,11 @@ class KeyView {
   void keep_expired(bool on) { keeps_expired_ = on; }
 
  private:
-  const LoadedKey& load_anew(const KeyRef& key);
-  lmdb_store::FoundRow find_row(const KeyRef& key);
+  bool is_loaded(const KeyRef& key) const {
+    return name_ == key.name.data() && name_size_ == key.name.size() && database_ == key.database && name_ != nullptr;
+  }
+  bool load_anew(const KeyRef& key, bool must_read);
+  lmdb_store::FoundRow find_row(const KeyRef& key, bool must_read);
   ChangedCollection* find_guest(const KeyRef& key) const;
   void load_row(const KeyRef& key);
   void load_pending(const KeyRef& key, const PendingKey& pending);

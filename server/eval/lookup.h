@@ -12,8 +12,7 @@ namespace capstan {
 enum class Lookup {
   kMissing,  // no such key
   kFound,
-  kWrongType,    // WRONGTYPE
-  kNotResident,  // part of the key is only on disk: the command returns Outcome::kFetch and runs again later
+  kWrongType,  // WRONGTYPE
 };
 
 // An element of a collection. Ids are members, fields and positions; a sorted set's value is its score, 8 bytes.

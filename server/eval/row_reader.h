@@ -1,5 +1,5 @@
-// Reads rows of the applied keyspace for a command. A row that is only on disk is either read on the calling thread, or
-// noted as missing so that the read pool can fetch it before the command runs again.
+// Reads rows of the applied keyspace for a command. A read never returns without its data: within a ColdReadScope it
+// throws ColdData rather than wait for the disk, and elsewhere it waits.
 #pragma once
 
 #include <cstdint>
@@ -16,22 +16,23 @@ class RowReader {
  public:
   explicit RowReader(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
 
-  // True: reads missing rows instead of reporting them, for commands that cannot return Outcome::kFetch themselves
-  // (MULTI, scripts). Such a read waits for the disk, except within a ColdReadScope.
+  // True: missing rows are read on this thread and never requested, for commands that cannot return Outcome::kFetch
+  // themselves (MULTI, scripts). Within a ColdReadScope, only a cold page ends such a command.
   void read_at_once(bool yes) { at_once_ = yes; }
   bool reads_at_once() const { return at_once_; }
   // The rows to fetch after a command has returned Outcome::kFetch.
   std::vector<lmdb_store::WantedRow>& missing() { return missing_; }
 
-  lmdb_store::FoundRow find(const KeyRef& key) {
-    return keyspace_.rows().find(key.database, key.name, key.hash, at_once_);
+  // May return kUnknown, unless `must_read` is set.
+  lmdb_store::FoundRow find(const KeyRef& key, bool must_read) {
+    return keyspace_.rows().find(key.database, key.name, key.hash, must_read || at_once_);
   }
   void request(const KeyRef& key);
 
-  // These three return false if they have added rows to missing().
-  bool decode(const lmdb_store::TableRow& row, KeyState& out);
-  bool read_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
-  bool can_read(ChangedString& string, uint64_t offset, uint64_t size);
+  void decode(const lmdb_store::TableRow& row, KeyState& out);
+  void read_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
+  // Call it before reading these bytes, so that their missing chunks are fetched together.
+  void expect_read(ChangedString& string, uint64_t offset, uint64_t size);
 
   // Frees a row that the caller has just read from the disk, if that is safe. It may be nullptr.
   void unload(lmdb_store::TableRow* row);
@@ -42,7 +43,10 @@ class RowReader {
   bool request_all(lmdb_store::WantedRows wanted);
 
  private:
-  bool append_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
+  // Whether missing chunks are left to the read pool.
+  bool sets_aside() const { return !at_once_ && lmdb_store::ColdReadScope::covers(keyspace_.rows().store()); }
+  void read_missing();
+  void append_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
   void read_uncached(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
 
   lmdb_store::Keyspace& keyspace_;

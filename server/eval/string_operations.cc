@@ -2,7 +2,9 @@
 
 #include <algorithm>
 #include <optional>
+#include <utility>
 
+#include "lmdb-store/keyspace/stored_string.h"
 #include "quorum/model/version.h"
 
 namespace capstan {
@@ -23,7 +25,6 @@ uint64_t stored_size(const LoadedKey& loaded) {
 Lookup StringOperations::size(const KeyRef& key, uint64_t& length) {
   const LoadedKey& loaded = state_.view.load_resolved(key);
   length = 0;
-  if (!loaded.resident) return Lookup::kNotResident;
   if (!loaded.exists) return Lookup::kMissing;
   if (loaded.kind != ElementKind::kString) return Lookup::kWrongType;
   length = loaded.is_decoded ? state_.conflicts.read_string(key, *loaded.state, loaded.expire_at_ms, resolved_).size()
@@ -34,7 +35,6 @@ Lookup StringOperations::size(const KeyRef& key, uint64_t& length) {
 
 StringRead StringOperations::range(const KeyRef& key, uint64_t offset, uint64_t length) {
   const LoadedKey& loaded = state_.view.load_resolved(key);
-  if (!loaded.resident) return {Lookup::kNotResident, {}};
   if (!loaded.exists) return {Lookup::kMissing, {}};
   if (loaded.kind != ElementKind::kString) return {Lookup::kWrongType, {}};
   std::string_view value = loaded.string_form.value;
@@ -42,14 +42,14 @@ StringRead StringOperations::range(const KeyRef& key, uint64_t offset, uint64_t 
     value = state_.conflicts.read_string(key, *loaded.state, loaded.expire_at_ms, resolved_);
     if (loaded.long_string != nullptr) {
       state_.writes.memory.charge(bytes_in_range(loaded.long_string->size(), offset, length));
-      if (!state_.rows.can_read(*loaded.long_string, offset, length)) return {Lookup::kNotResident, {}};
+      state_.rows.expect_read(*loaded.long_string, offset, length);
       return {Lookup::kFound, buffers_.emplace_back(loaded.long_string->read(offset, length))};
     }
   } else if (loaded.string_form.has(lmdb_store::kShapeChunked)) {
     length = bytes_in_range(loaded.string_form.size, offset, length);
     state_.writes.memory.charge(length);
     std::string& out = buffers_.emplace_back();
-    if (!state_.rows.read_chunks(loaded.string_form, offset, length, out)) return {Lookup::kNotResident, {}};
+    state_.rows.read_chunks(loaded.string_form, offset, length, out);
     return {Lookup::kFound, out};
   }
   value = offset < value.size() ? value.substr(offset, length) : std::string_view();
@@ -60,6 +60,23 @@ StringRead StringOperations::range(const KeyRef& key, uint64_t offset, uint64_t 
                                                 is_simple(loaded.string_versions()));
   if (!is_stable) value = buffers_.emplace_back(value);
   return {Lookup::kFound, value};
+}
+
+bool StringOperations::resident(const KeyRef& key, uint64_t offset, uint64_t length) {
+  if (!state_.view.load_if_resident(key)) return false;
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists || loaded.kind != ElementKind::kString || !state_.rows.reads_ahead()) return true;
+  lmdb_store::WantedRows chunks;
+  if (loaded.long_string != nullptr) {
+    loaded.long_string->resident(offset, length, chunks);
+  } else if (!loaded.is_decoded && loaded.string_form.has(lmdb_store::kShapeChunked)) {
+    lmdb_store::StoredString(state_.keyspace.chunks(), *loaded.row).resident(offset, length, chunks);
+  }
+  if (chunks.empty()) return true;
+  // A read that exceeds the request's memory is refused before it is fetched.
+  state_.writes.memory.charge(bytes_in_range(stored_size(loaded), offset, length));
+  state_.rows.request_all(std::move(chunks));
+  return false;
 }
 
 void StringOperations::set(const KeyRef& key, std::string_view value, bool keep_ttl) {
@@ -79,17 +96,16 @@ void StringOperations::set(const KeyRef& key, std::string_view value, bool keep_
 }
 
 // The join needs the chunks that change in memory, and the last one if a gap has to be filled.
-bool StringOperations::has_chunks_for_splice(const LoadedKey& loaded, uint64_t offset, uint64_t length) {
-  if (loaded.long_string != nullptr) return state_.rows.can_read(*loaded.long_string, offset, length);
-  if (loaded.is_decoded || !loaded.string_form.has(lmdb_store::kShapeChunked)) return true;
+void StringOperations::expect_splice(const LoadedKey& loaded, uint64_t offset, uint64_t length) {
+  if (loaded.long_string != nullptr) return state_.rows.expect_read(*loaded.long_string, offset, length);
+  if (loaded.is_decoded || !loaded.string_form.has(lmdb_store::kShapeChunked)) return;
   std::string ignored;
   const uint64_t from = std::min(offset, loaded.string_form.size);
-  return state_.rows.read_chunks(loaded.string_form, from, offset + length - from, ignored);
+  state_.rows.read_chunks(loaded.string_form, from, offset + length - from, ignored);
 }
 
-Lookup StringOperations::splice(const KeyRef& key, uint64_t offset, std::string_view bytes) {
+void StringOperations::splice(const KeyRef& key, uint64_t offset, std::string_view bytes) {
   const LoadedKey& loaded = state_.view.load(key);
-  if (!loaded.resident) return Lookup::kNotResident;
   ElementEffect effect;
   effect.action = ElementEffect::Action::kSplice;
   effect.offset = offset;
@@ -99,11 +115,10 @@ Lookup StringOperations::splice(const KeyRef& key, uint64_t offset, std::string_
     const uint64_t old_size = stored_size(loaded);
     if (offset > old_size) state_.writes.memory.charge_padding(offset - old_size);
     state_.writes.memory.charge_write(key.name.size() + bytes.size(), 1);
-    if (!has_chunks_for_splice(loaded, offset, bytes.size())) return Lookup::kNotResident;
+    expect_splice(loaded, offset, bytes.size());
     state_.changes.add(key, effect);
   } else {
     const StringRead before = get(key);
-    if (before.lookup == Lookup::kNotResident) return before.lookup;
     const uint64_t new_size = std::max<uint64_t>(before.value.size(), offset + bytes.size());
     state_.writes.memory.expect_write(new_size, 1);
     std::string value;
@@ -115,18 +130,15 @@ Lookup StringOperations::splice(const KeyRef& key, uint64_t offset, std::string_
     state_.writer.put_string(key, state_.writes.effects.keep(value));
   }
   state_.view.invalidate();
-  return Lookup::kFound;
 }
 
-Lookup StringOperations::add(const KeyRef& key, const Number& addend, std::string_view sum) {
+void StringOperations::add(const KeyRef& key, const Number& addend, std::string_view sum) {
   KeyWriter& writer = state_.writer;
   const LoadedKey& loaded = state_.view.load(key);
-  if (!loaded.resident) return Lookup::kNotResident;
   if (!loaded.exists) {
     writer.create(key, loaded);
     writer.put_string(key, state_.writes.effects.keep(sum), Origin::kCounter);
-    state_.view.invalidate();
-    return Lookup::kFound;
+    return state_.view.invalidate();
   }
   ElementEffect effect;
   effect.action = ElementEffect::Action::kAdd;
@@ -142,7 +154,6 @@ Lookup StringOperations::add(const KeyRef& key, const Number& addend, std::strin
     writer.put_string(key, state_.writes.effects.keep(sum));
   }
   state_.view.invalidate();
-  return Lookup::kFound;
 }
 
 }  // namespace capstan

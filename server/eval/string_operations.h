@@ -26,6 +26,8 @@ class StringOperations {
   StringRead range(const KeyRef& key, uint64_t offset, uint64_t length);
   // Sets `length` to the value's, or to 0.
   Lookup size(const KeyRef& key, uint64_t& length);
+  // As KeyOperations::resident(), and also for the chunks that hold these bytes of a string.
+  bool resident(const KeyRef& key, uint64_t offset = 0, uint64_t length = UINT64_MAX);
   // Frees the value that was read last. A long one otherwise keeps its memory as long as the write set.
   void release(const StringRead& read) {
     if (!buffers_.empty() && buffers_.back().data() == read.value.data()) buffers_.pop_back();
@@ -33,12 +35,12 @@ class StringOperations {
 
   // Replaces a key of any type. The value is borrowed: pass an argument of the command, or use Evaluation::keep().
   void set(const KeyRef& key, std::string_view value, bool keep_ttl = false);
-  // Writes borrowed bytes at `offset`, pads with zero bytes, and keeps the TTL. Creates a missing key. After
-  // kNotResident nothing has changed. Precondition: the key is missing or a string.
-  Lookup splice(const KeyRef& key, uint64_t offset, std::string_view bytes);
+  // Writes borrowed bytes at `offset`, pads with zero bytes, and keeps the TTL. Creates a missing key.
+  // Precondition: the key is missing or a string.
+  void splice(const KeyRef& key, uint64_t offset, std::string_view bytes);
   // Increments the value and keeps the TTL. `sum` is the result as the caller computed it; it is copied if needed.
   // Precondition: the key is missing or a number.
-  Lookup add(const KeyRef& key, const Number& addend, std::string_view sum);
+  void add(const KeyRef& key, const Number& addend, std::string_view sum);
 
   // Frees all values that were read.
   void reset() {
@@ -47,7 +49,7 @@ class StringOperations {
   void free_buffers() { std::string().swap(resolved_); }
 
  private:
-  bool has_chunks_for_splice(const LoadedKey& loaded, uint64_t offset, uint64_t length);
+  void expect_splice(const LoadedKey& loaded, uint64_t offset, uint64_t length);
 
   EvaluationState& state_;
   std::string resolved_;             // the last value that the resolver had to compute

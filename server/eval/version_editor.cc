@@ -10,7 +10,6 @@ namespace capstan {
 
 Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id, KeyState& out, ElementKind& visible) {
   const LoadedKey& loaded = state_.view.load(key);
-  if (!loaded.resident) return Lookup::kNotResident;
   if (!loaded.exists) return Lookup::kMissing;
   visible = loaded.kind;
   if (visible == ElementKind::kJson && !id) id = kJsonRootId;
@@ -20,7 +19,7 @@ Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id
   if (loaded.is_decoded) {
     out = loaded.long_string != nullptr ? loaded.long_string->state() : *loaded.state;
   } else if (!loaded.is_collection) {
-    if (!state_.view.decode_row(out)) return Lookup::kNotResident;
+    state_.view.decode_row(out);
   } else if (!id || !holds_numbers(visible)) {
     return Lookup::kWrongType;
   } else if (lmdb_store::ElementView found; state_.view.elements().find(*id, found)) {
@@ -56,7 +55,7 @@ void VersionEditor::remove(const KeyRef& key, ElementKind kind, std::string_view
 
 // A put would remove the version that concurrent SETBITs amend. So the Raft log splices a plain string, and everything
 // else is a bit patch.
-Lookup VersionEditor::set_bit(const KeyRef& key, uint64_t offset, bool on, char byte) {
+void VersionEditor::set_bit(const KeyRef& key, uint64_t offset, bool on, char byte) {
   const std::string_view kept = state_.writes.effects.keep({&byte, 1});
   if (state_.writer.marks_origins()) {
     const LoadedKey& loaded = state_.view.load(key);
@@ -64,10 +63,10 @@ Lookup VersionEditor::set_bit(const KeyRef& key, uint64_t offset, bool on, char 
         loaded.exists ? state_.writer.splice_anchor(loaded).number != 0 : state_.writes.dot().log.agreed();
     if (!splices) return patch_bit(key, offset, on, kept);
   }
-  return strings_.splice(key, offset / 8, kept);
+  strings_.splice(key, offset / 8, kept);
 }
 
-Lookup VersionEditor::patch_bit(const KeyRef& key, uint64_t offset, bool on, std::string_view byte) {
+void VersionEditor::patch_bit(const KeyRef& key, uint64_t offset, bool on, std::string_view byte) {
   const LoadedKey& loaded = state_.view.load(key);
   ElementEffect effect;
   if (loaded.exists) {
@@ -81,7 +80,6 @@ Lookup VersionEditor::patch_bit(const KeyRef& key, uint64_t offset, bool on, std
   }
   state_.changes.add(key, effect);
   state_.view.invalidate();
-  return Lookup::kFound;
 }
 
 // Makes the effect a bit patch of the existing string. False: later reads would not show it.

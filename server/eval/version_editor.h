@@ -27,8 +27,8 @@ class VersionEditor {
   void remove(const KeyRef& key, ElementKind kind, std::string_view id);
 
   // SETBIT. `byte` is the new content of the byte that holds the bit, which the command has read.
-  // Preconditions and result as StringOperations::splice.
-  Lookup set_bit(const KeyRef& key, uint64_t offset, bool on, char byte);
+  // Preconditions as StringOperations::splice.
+  void set_bit(const KeyRef& key, uint64_t offset, bool on, char byte);
   // Whether PFADD may splice registers of the dense HyperLogLog at `key`.
   bool may_splice_registers(const KeyRef& key);
   // Stores a HyperLogLog that includes the one just read from `key`, and keeps the TTL.
@@ -38,7 +38,7 @@ class VersionEditor {
   void finish_command();
 
  private:
-  Lookup patch_bit(const KeyRef& key, uint64_t offset, bool on, std::string_view byte);
+  void patch_bit(const KeyRef& key, uint64_t offset, bool on, std::string_view byte);
   bool amend_bit(const KeyRef& key, uint64_t offset, bool on, ElementEffect& effect);
   void apply_fix(const KeyRef& key, const ElementEffect& fix);
 

@@ -24,9 +24,9 @@ Outcome with_control(Call& call) {
   if (const std::string_view error = address_error(call); !error.empty()) return reply_error(call, error);
   // The reply waits until the applied weak writes have settled, so no reader has a write that a failover can lose.
   eval.dependencies().add_all_keys();
-  const StringRead stored = eval.strings().get(KeyRef(kFeedDatabase, kControlKey));
-  if (stored.lookup == Lookup::kNotResident) return Outcome::kFetch;
-  FeedControl control = from_bytes<FeedControl>(stored.value).value_or(FeedControl());
+  const KeyRef key(kFeedDatabase, kControlKey);
+  if (!eval.strings().resident(key)) return Outcome::kFetch;
+  FeedControl control = from_bytes<FeedControl>(eval.strings().get(key).value).value_or(FeedControl());
   const bool was_read_only = control.read_only();
   const Outcome outcome = Handler(call, control);
   call.closes_shard = !was_read_only && control.read_only();

@@ -30,9 +30,9 @@ std::optional<Message> applied_message(lmdb_store::Keyspace& keyspace, Database 
 }  // namespace
 
 bool StandbyStore::load() {
-  const StringRead read = evaluation_.strings().get(KeyRef(kStandbyDatabase, kStandbyStateKey));
-  if (read.lookup == Lookup::kNotResident) return false;
-  state_ = from_bytes<StandbyState>(read.value).value_or(StandbyState());
+  const KeyRef key(kStandbyDatabase, kStandbyStateKey);
+  if (!evaluation_.strings().resident(key)) return false;
+  state_ = from_bytes<StandbyState>(evaluation_.strings().get(key).value).value_or(StandbyState());
   stored_ = to_bytes(state_);
   was_installing_ = state_.copy.is_installing();
   return true;

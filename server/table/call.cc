@@ -1,7 +1,5 @@
 #include "server/table/call.h"
 
-#include "base/check.h"
-
 namespace capstan {
 
 Outcome reply_error(Call& call, std::string_view message) {
@@ -18,11 +16,5 @@ Outcome reply_wrong_type(Call& call) {
 Outcome reply_syntax_error(Call& call) { return reply_error(call, "ERR syntax error"); }
 
 Outcome reply_not_integer(Call& call) { return reply_error(call, "ERR value is not an integer or out of range"); }
-
-Outcome refuse(Call& call, Lookup lookup) {
-  if (lookup == Lookup::kNotResident) return Outcome::kFetch;
-  CHECK(lookup == Lookup::kWrongType);
-  return reply_wrong_type(call);
-}
 
 }  // namespace capstan

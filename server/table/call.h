@@ -88,7 +88,7 @@ struct Call {
   bool denies_oom = false;     // of a script's command: the script has not written yet, and must not on a full shard
   uint8_t reply_route = 0;     // ReplyRoute
   bool can_postpone = true;    // its evaluation may be dropped and repeated for the sake of memory
-  bool may_set_aside = false;  // a read of a cold page ends it with kFetch (cold_attempt.h)
+  bool may_set_aside = false;  // a read of cold data ends it with kFetch (cold_attempt.h)
   int64_t now_ms = 0;          // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
   Evaluation* evaluation = nullptr;
@@ -137,7 +137,5 @@ Outcome reply_wrong_arity(Call& call, const CommandSpec& spec);
 Outcome reply_wrong_type(Call& call);
 Outcome reply_syntax_error(Call& call);
 Outcome reply_not_integer(Call& call);
-// For a read that did not find a usable value: WRONGTYPE, or kFetch. Precondition: kWrongType or kNotResident.
-Outcome refuse(Call& call, Lookup lookup);
 
 }  // namespace capstan

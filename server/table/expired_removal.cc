@@ -12,7 +12,6 @@ enum class ExpiredPart : uint8_t { kNothing, kFields, kKey };
 
 ExpiredPart expired_part(Evaluation& evaluation, const KeyRef& key) try {
   const LoadedKey& loaded = evaluation.view().load(key);
-  if (!loaded.resident) return ExpiredPart::kNothing;
   if (loaded.hidden) return loaded.fields_expired ? ExpiredPart::kFields : ExpiredPart::kKey;
   const bool has_expired_fields = loaded.exists && has_passed(loaded.first_deadline_ms, evaluation.now_ms());
   return has_expired_fields ? ExpiredPart::kFields : ExpiredPart::kNothing;

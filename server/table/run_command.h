@@ -39,6 +39,7 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   } catch (lmdb_store::ColdData& cold) {
     RequestGuard::stop_watching();
     call.eval().abandon_command(std::move(cold));
+    if (call.state != nullptr) call.state->reset();  // this run has made it, and may have left it half done
     call.reply().out().truncate(reply_start);
     return Outcome::kFetch;
   } catch (const lmdb_store::DamagedData&) {

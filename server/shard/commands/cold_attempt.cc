@@ -4,6 +4,7 @@
 #include <iterator>
 
 #include "lmdb-store/keyspace/join_pages.h"
+#include "lmdb-store/keyspace/stored_string.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -19,8 +20,8 @@ bool ColdAttempt::is_on_named_keys(const Call& call) {
 
 // A command with a state holds the results of earlier slices, or has a place among blocked clients.
 void ColdAttempt::allow_setting_aside(Call& call) {
-  call.may_set_aside =
-      call.state != nullptr && *call.state == nullptr && !evaluation_.rows().reads_at_once() && is_on_named_keys(call);
+  const bool has_state = call.state != nullptr && *call.state != nullptr;
+  call.may_set_aside = !has_state && !evaluation_.rows().reads_at_once() && is_on_named_keys(call);
   if (call.may_set_aside) seed_draws();
 }
 
@@ -34,16 +35,36 @@ ColdAttempt::Miss ColdAttempt::last_miss() const {
 Outcome ColdAttempt::set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start) {
   evaluation_.random().unseed();
   lmdb_store::WantedRows& missing = evaluation_.rows().missing();
-  if (outcome == Outcome::kDone) {
-    missing.clear();
-    add_pages_of_join(missing);
-    if (missing.empty()) return outcome;
-  } else if (outcome != Outcome::kFetch || missing.empty() || !missing.back().table) {
-    return outcome;  // the command has chosen it, and may have a state to go on with
-  }
-  call.state->reset();
+  if (outcome == Outcome::kFetch && !missing.empty() && missing.back().element) add_chunks_of_keys(call, missing);
+  if (outcome != Outcome::kDone) return outcome;
+  missing.clear();
+  add_pages_of_join(missing);
+  if (missing.empty()) return outcome;
+  if (call.state != nullptr) call.state->reset();
   call.reply().out().truncate(reply_start);
   return Outcome::kFetch;
+}
+
+// A command ends at its first long string with missing chunks. A read of several keys needs the others too, and whole.
+// A write may only replace them.
+void ColdAttempt::add_chunks_of_keys(const Call& call, lmdb_store::WantedRows& wanted) {
+  using lmdb_store::WantedRow;
+  constexpr size_t kMaxChunks = lmdb_store::RowFetcher::kBatchRows;
+  size_t keys = 0;
+  for_each_key(*call.spec, call.args, [&keys](size_t) { ++keys; });
+  if (keys < 2 || (call.spec->flags & kReadonly) == 0) return;
+  lmdb_store::Keyspace& keyspace = *shard_.keyspace;
+  for_each_key(*call.spec, call.args, [&](size_t i) {
+    if (wanted.size() >= kMaxChunks) return;
+    const KeyRef key = call.key(i);
+    const lmdb_store::TableRow* const row = keyspace.rows().key_rows().find(key.database, key.name, key.hash);
+    if (row == nullptr || row->absent() || !lmdb_store::string_rows(row->payload())) return;
+    lmdb_store::WantedRows chunks;
+    if (lmdb_store::StoredString(keyspace.chunks(), *row).resident(0, kMaxChunks * lmdb_store::kChunkBytes, chunks))
+      return;
+    if (std::ranges::find(wanted, chunks.front().key, &WantedRow::key) == wanted.end())
+      std::ranges::move(chunks, std::back_inserter(wanted));
+  });
 }
 
 void ColdAttempt::add_pages_of_join(lmdb_store::WantedRows& wanted) {

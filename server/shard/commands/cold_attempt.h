@@ -74,6 +74,7 @@ class ColdAttempt {
 
   void allow_setting_aside(Call& call);
   Outcome set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start);
+  void add_chunks_of_keys(const Call& call, lmdb_store::WantedRows& wanted);
   void open();
   bool close(bool checks_join);
 

@@ -37,14 +37,19 @@ RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& reque
 }
 
 RememberedReplies::Recall RememberedReplies::look_up(const RequestIdentity& request) try {
-  StringRead stored = evaluation_.strings().get(KeyRef(kSessionDatabase, request.id->client));
-  if (const std::string_view shared = request.id->shared_name(); stored.lookup == Lookup::kMissing && !shared.empty())
-    stored = evaluation_.strings().get(KeyRef(kSessionDatabase, shared));
+  StringOperations& strings = evaluation_.strings();
+  const auto read = [&strings](std::string_view name) {
+    const KeyRef key(kSessionDatabase, name);
+    return strings.resident(key) ? std::optional(strings.get(key)) : std::nullopt;
+  };
+  std::optional<StringRead> stored = read(request.id->client);
+  const std::string_view shared = request.id->shared_name();
+  if (stored && stored->lookup == Lookup::kMissing && !shared.empty()) stored = read(shared);
   evaluation_.lookups().take();  // these are not a user's keys
-  if (stored.lookup == Lookup::kMissing) return {Recall::Kind::kNew};
-  if (stored.lookup == Lookup::kNotResident) return {Recall::Kind::kNotResident};
-  std::optional<Remembered> last = Remembered::decode(stored.value);
-  CHECK(stored.lookup == Lookup::kFound && last, "a remembered reply can be decoded");
+  if (!stored) return {Recall::Kind::kMustFetch};
+  if (stored->lookup == Lookup::kMissing) return {Recall::Kind::kNew};
+  std::optional<Remembered> last = Remembered::decode(stored->value);
+  CHECK(stored->lookup == Lookup::kFound && last, "a remembered reply can be decoded");
   std::optional<std::string> error = check_repetition(*last, request.id->serial, request.hash, request.protocol);
   if (!error) return {Recall::Kind::kNew};
   if (!error->empty()) return {Recall::Kind::kRefused, std::move(*error)};

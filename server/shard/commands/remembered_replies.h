@@ -30,10 +30,10 @@ class RememberedReplies {
  public:
   struct Recall {
     enum class Kind : uint8_t {
-      kNew,          // the request is to be executed
-      kRepeated,     // `first` is its reply
-      kRefused,      // `error` is its reply
-      kNotResident,  // RowReader::missing() have to be fetched
+      kNew,        // the request is to be executed
+      kRepeated,   // `first` is its reply
+      kRefused,    // `error` is its reply
+      kMustFetch,  // RowReader::missing() have to be fetched
     };
     Kind kind;
     std::string error = {};

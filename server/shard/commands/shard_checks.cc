@@ -76,7 +76,7 @@ std::optional<Objection> Repetition::object(const Context& on, const CheckedRequ
   if (recall.is_claim() && request.call != nullptr && request.has(kBlocking)) return std::nullopt;  // after a merge
   if (recall.kind == Kind::kRepeated) return Objection{.first_reply = std::move(recall.first)};
   if (recall.kind == Kind::kRefused) return refuse_with(recall.error);
-  return retry_if(recall.kind == Kind::kNotResident, Outcome::kFetch);
+  return retry_if(recall.kind == Kind::kMustFetch, Outcome::kFetch);
 }
 
 // RENAME copies its key. A restore's or standby's batches add data, but the feed's short commands may free space.

@@ -8,7 +8,6 @@
 #include "server/commands/data/bitmaps/bitfield.h"
 #include "server/commands/data/bitmaps/bits.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/string_reply.h"
 
 namespace capstan {
 namespace {
@@ -126,10 +125,9 @@ bool wrote(const Operations& operations, const Results& results) {
   return false;
 }
 
-// Runs operations on bytes that are read, and written, in one piece. Nullopt: done; else it was refused, or something
-// has to be fetched.
-std::optional<Outcome> run_together(Call& call, std::span<const Operation> operations, Results& results,
-                                    bool& changed) {
+// Runs operations on bytes that are read, and written, in one piece. Returns whether it has changed them.
+// Precondition: the key is missing or a string.
+bool run_together(Call& call, std::span<const Operation> operations, Results& results) {
   const KeyRef key = call.key(1);
   Extent touched;
   Extent written;
@@ -138,7 +136,6 @@ std::optional<Outcome> run_together(Call& call, std::span<const Operation> opera
     if (operation.writes()) written.add(operation);
   }
   const StringRead read = call.eval().strings().range(key, touched.first, touched.end - touched.first);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
   std::string bytes(read.value);
   // The string grows to what is written, even if an operation then fails. What lies behind is zero.
   if (!written.empty()) bytes.resize(std::max<size_t>(bytes.size(), written.end - touched.first));
@@ -146,20 +143,18 @@ std::optional<Outcome> run_together(Call& call, std::span<const Operation> opera
   // What leaves every byte as it was is no write: WATCH does not see it.
   const bool changes = !written.empty() && bytes != read.value;
   call.eval().strings().release(read);
-  if (!changes) return std::nullopt;
+  if (!changes) return false;
   const std::string_view new_bytes =
       std::string_view(bytes).substr(written.first - touched.first, written.end - written.first);
-  const Lookup spliced = call.eval().strings().splice(key, written.first, call.eval().keep(new_bytes));
-  if (spliced == Lookup::kNotResident) return refuse(call, spliced);
-  changed = true;
-  return std::nullopt;
+  call.eval().strings().splice(key, written.first, call.eval().keep(new_bytes));
+  return true;
 }
 
 Outcome run_operations(Call& call, const Operations& operations) {
   const KeyRef key = call.key(1);
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(key, size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   Extent touched;
   for (const Operation& operation : operations) touched.add(operation);
   // Those at both ends of a long string must not take all of it with them.
@@ -167,10 +162,7 @@ Outcome run_operations(Call& call, const Operations& operations) {
   const size_t count = touched.empty() || touched.end - touched.first <= kTogether ? operations.size() : 1;
   Results results;
   bool changed = false;
-  for (size_t i = 0; i < operations.size(); i += count) {
-    const std::optional<Outcome> refused = run_together(call, {&operations[i], count}, results, changed);
-    if (refused) return *refused;
-  }
+  for (size_t i = 0; i < operations.size(); i += count) changed |= run_together(call, {&operations[i], count}, results);
   if (changed && wrote(operations, results)) call.eval().notifier().notify(EventClass::kString, "setbit", key);
   if (!changed && (call.spec->flags & kWrite) != 0) call.eval().keys().notify_if_missing(key);
   call.reply().array(results.size());

@@ -8,7 +8,6 @@
 #include "base/bytes.h"
 #include "server/commands/data/bitmaps/bits.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/string_reply.h"
 #include "server/eval/version_editor.h"
 
 namespace capstan {
@@ -23,14 +22,13 @@ Outcome setbit(Call& call) {
   if (bit != "0" && bit != "1") return reply_error(call, "ERR bit is not an integer or out of range");
   const KeyRef key = call.key(1);
   const StringRead read = call.eval().strings().range(key, *offset / 8, 1);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   char byte = read.value.empty() ? '\0' : read.value.front();
   const uint64_t old = load_bits({&byte, 1}, *offset % 8, 1);
   // A bit that has its value already is no write: WATCH does not see it.
   if (read.value.empty() || old != uint64_t{bit == "1"}) {
     store_bits(&byte, *offset % 8, 1, bit == "1");
-    const Lookup spliced = call.eval().version_editor().set_bit(key, *offset, bit == "1", byte);
-    if (spliced == Lookup::kNotResident) return refuse(call, spliced);
+    call.eval().version_editor().set_bit(key, *offset, bit == "1", byte);
     call.eval().notifier().notify(EventClass::kString, "setbit", key);
   }
   call.reply().integer(static_cast<int64_t>(old));
@@ -41,7 +39,7 @@ Outcome getbit(Call& call) {
   const std::optional<uint64_t> offset = parse_bit_offset(call.args[2], call.max_string_bytes);
   if (!offset) return reply_bad_offset(call);
   const StringRead read = call.eval().strings().range(call.key(1), *offset / 8, 1);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   call.reply().integer(static_cast<int64_t>(load_bits(read.value, *offset % 8, 1)));
   return Outcome::kDone;
 }
@@ -92,7 +90,7 @@ Outcome bitcount(Call& call) {
   const KeyRef key = call.key(1);
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(key, size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   uint64_t count = 0;
   // The other words of a missing key are not even looked at.
   if (lookup == Lookup::kFound) {
@@ -101,7 +99,6 @@ Outcome bitcount(Call& call) {
     if (!range) return Outcome::kDone;
     if (!range->empty) {
       const StringRead read = call.eval().strings().range(key, range->first_byte(), range->bytes());
-      if (read.lookup != Lookup::kFound) return refuse(call, read.lookup);
       count = count_bits(read.value, range->first_in_bytes(), range->last_in_bytes());
       call.eval().strings().release(read);
     }
@@ -123,7 +120,7 @@ Outcome bitpos(Call& call) {
   const KeyRef key = call.key(1);
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(key, size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   // A missing key is an endless row of zeros; its other words are not even looked at.
   if (lookup == Lookup::kMissing) return reply_position(call, *bit == 1 ? kNone : 0);
   if (call.args.size() > 6) return reply_syntax_error(call);
@@ -133,12 +130,12 @@ Outcome bitpos(Call& call) {
   // Pieces of growing size, so that the cost follows the distance to the bit.
   for (uint64_t first = range->first, bits = 4096; first <= range->last; first += bits, bits *= 4) {
     const BitRange piece{first, std::min(range->last, first + bits - 1)};
-    const StringRead read = call.eval().strings().range(key, piece.first_byte(), piece.bytes());
-    if (read.lookup == Lookup::kNotResident) {
+    if (!call.eval().strings().resident(key, piece.first_byte(), piece.bytes())) {
       // The command starts over, so the earlier pieces must be in memory together with the rest.
-      call.eval().strings().range(key, piece.last / 8, range->last / 8 - piece.last / 8 + 1);
+      call.eval().strings().resident(key, piece.last / 8, range->last / 8 - piece.last / 8 + 1);
+      return Outcome::kFetch;
     }
-    if (read.lookup != Lookup::kFound) return refuse(call, read.lookup);
+    const StringRead read = call.eval().strings().range(key, piece.first_byte(), piece.bytes());
     const std::optional<uint64_t> found =
         find_bit(read.value, *bit == 1, piece.first_in_bytes(), piece.last_in_bytes());
     call.eval().strings().release(read);
@@ -252,7 +249,7 @@ Outcome bitop(Call& call) {
     call.eval().strings().size(source, size);
     call.eval().memory().expect_write(size, 1);  // the result is as long as the longest source
     const StringRead read = call.eval().strings().get(source);
-    if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+    if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
     combiner.add(read.value);
     call.eval().strings().release(read);  // there may be hundreds, all of them large
     call.eval().keys().notify_if_missing(source);

@@ -3,7 +3,6 @@
 
 #include "quorum/model/hyperloglog.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/string_reply.h"
 #include "server/eval/version_editor.h"
 
 namespace capstan {
@@ -50,18 +49,18 @@ Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
   const bool in_place = editor.may_splice_registers(key);
   const auto write = [&](size_t offset, std::string_view bytes) {
     changed.replace(offset, bytes.size(), bytes);
-    return !in_place || call.eval().strings().splice(key, offset, call.eval().keep(bytes)) != Lookup::kNotResident;
+    if (in_place) call.eval().strings().splice(key, offset, call.eval().keep(bytes));
   };
   bool changes = false;
   for (size_t i = 2; i < call.args.size(); ++i) {
     const hyperloglog::Place place = hyperloglog::place_of(call.args[i]);
     if (place.rank <= *hyperloglog::register_at(changed, place.index)) continue;
     const hyperloglog::Patch patch = hyperloglog::dense_patch(changed, place);
-    if (!write(patch.offset, patch.bytes)) return Outcome::kFetch;
+    write(patch.offset, patch.bytes);
     changes = true;
   }
   const bool was_current = (changed[hyperloglog::kStaleOffset] & hyperloglog::kStale) == 0;
-  if (changes && was_current && !write(hyperloglog::kStaleOffset, {&hyperloglog::kStale, 1})) return Outcome::kFetch;
+  if (changes && was_current) write(hyperloglog::kStaleOffset, {&hyperloglog::kStale, 1});
   if (changes && !in_place) editor.store_hyperloglog(key, call.eval().keep(changed));
   return reply_changes(call, key, changes);
 }
@@ -69,7 +68,7 @@ Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
 Outcome pfadd(Call& call) {
   const KeyRef key = call.key(1);
   const StringRead read = call.eval().strings().get(key);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (read.lookup == Lookup::kMissing) return add_to_sparse(call, key, read);
   if (!hyperloglog::is_value(read.value)) return reply_no_value(call);
   return hyperloglog::is_dense(read.value) ? add_to_dense(call, key, read.value) : add_to_sparse(call, key, read);
@@ -79,7 +78,7 @@ Outcome pfadd(Call& call) {
 std::optional<Outcome> merge_keys(Call& call, size_t first, Registers& registers, bool& any_dense) {
   for (size_t i = first; i < call.args.size(); ++i) {
     const StringRead read = call.eval().strings().get(call.key(i));
-    if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+    if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
     if (read.lookup == Lookup::kMissing) continue;
     if (!hyperloglog::is_value(read.value)) return reply_no_value(call);
     if (!hyperloglog::merge(read.value, registers)) return reply_malformed(call);

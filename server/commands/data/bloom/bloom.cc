@@ -15,15 +15,13 @@ constexpr std::string_view kTooMuchWorkError = "ERR items times layers exceed 20
 
 enum class ReplyShape { kSingle, kArray };
 
-bool is_filter_or_missing(const Filter& filter) { return filter.exists() || filter.lookup() == Lookup::kMissing; }
-
 bool is_readable(const Filter& filter) {
-  return is_filter_or_missing(filter) && filter.condition() == Filter::Condition::kUsable;
+  return filter.lookup() != Lookup::kWrongType && filter.condition() == Filter::Condition::kUsable;
 }
 
 // Precondition: the filter is missing or not readable.
 Outcome refuse_filter(Call& call, const Filter& filter) {
-  if (!is_filter_or_missing(filter)) return refuse(call, filter.lookup());
+  if (filter.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (!filter.exists()) return reply_error(call, kNotFoundError);
   if (filter.condition() == Filter::Condition::kMalformed) return reply_error(call, kMalformedError);
   return reply_error(call, "ERR the Bloom filter is partly loaded: finish or repeat BF.LOADCHUNK, or delete the key");
@@ -34,7 +32,7 @@ Outcome reserve(Call& call) {
   if (!options.error.empty()) return reply_error(call, options.error);
   const KeyRef key = call.key(1);
   Filter filter(call.eval(), key);
-  if (!is_filter_or_missing(filter)) return refuse(call, filter.lookup());
+  if (filter.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (filter.exists()) return reply_error(call, "ERR item exists");
   filter.create(options.parameters);
   filter.commit();
@@ -166,7 +164,7 @@ Outcome loadchunk(Call& call) {
   if (!iterator) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const Filter filter(call.eval(), key);
-  if (!is_filter_or_missing(filter)) return refuse(call, filter.lookup());
+  if (filter.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<Chunk> chunk = decode_chunk(call.args[3]);
   if (!chunk)
     return reply_error(call, "ERR received bad data: the chunk is damaged, or not from Capstan's BF.SCANDUMP");

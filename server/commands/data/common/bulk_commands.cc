@@ -67,7 +67,8 @@ Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
   const ElementKind kind = *evaluation.keys().kind(from);
   const uint64_t size = kind == ElementKind::kString ? 0 : evaluation.collections().find(from, kind).size;
   const auto copy_at_once = [&] {
-    return evaluation.keys().copy(from, to) == Lookup::kFound ? Outcome::kDone : Outcome::kFetch;
+    evaluation.keys().copy(from, to);
+    return Outcome::kDone;
   };
   if (size == 0) return copy_at_once();
   SlicedRun run(call, {{{from, size}}, work_of_copy(call, from, kind, size)}, BulkTarget{to, kind});

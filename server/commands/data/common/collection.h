@@ -6,7 +6,7 @@
 
 #include <string_view>
 
-#include "server/commands/data/common/string_reply.h"
+#include "server/table/call.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -19,7 +19,7 @@ template <ElementKind kind, CollectionFunction function>
 Outcome on_collection(Call& call) {
   const KeyRef key = call.key(1);
   const CollectionRead read = call.eval().collections().find(key, kind);
-  return is_usable(read.lookup) ? function(call, key, read.size) : refuse(call, read.lookup);
+  return read.lookup == Lookup::kWrongType ? reply_wrong_type(call) : function(call, key, read.size);
 }
 
 // Removes elements, says so under the event's name ("srem"), and that the key is gone if it went with them.

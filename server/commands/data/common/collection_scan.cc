@@ -38,7 +38,7 @@ Outcome scan_collection(Call& call, ElementKind kind) {
   if (!cursor) return reply_error(call, "ERR invalid cursor");
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, kind).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (lookup == Lookup::kMissing) {
     reply_scan(call, 0, 0, {});
     return Outcome::kDone;

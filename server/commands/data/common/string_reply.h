@@ -5,8 +5,7 @@
 
 namespace capstan {
 
-// A bulk string, null for a missing key, WRONGTYPE for another type; kFetch where the value is not in memory.
-// `read.value` is invalid afterwards.
+// A bulk string, null for a missing key, WRONGTYPE for another type. `read.value` is invalid afterwards.
 inline Outcome reply_string(Call& call, const StringRead& read) {
   if (read.lookup == Lookup::kFound) {
     call.reply().bulk(read.value);
@@ -14,12 +13,9 @@ inline Outcome reply_string(Call& call, const StringRead& read) {
   } else if (read.lookup == Lookup::kMissing) {
     call.reply().null();
   } else {
-    return refuse(call, read.lookup);
+    return reply_wrong_type(call);
   }
   return Outcome::kDone;
 }
-
-// The lookup gave a string, or no key at all, which most commands take for an empty one.
-inline bool is_usable(Lookup lookup) { return lookup == Lookup::kFound || lookup == Lookup::kMissing; }
 
 }  // namespace capstan

@@ -3,9 +3,10 @@
 namespace capstan {
 
 std::optional<CutOverNotes> CutOverNotes::load(Evaluation& eval) {
-  const StringRead stored = eval.strings().get(KeyRef(kStandbyDatabase, kCutOverNotesKey));
+  const KeyRef key(kStandbyDatabase, kCutOverNotesKey);
+  if (!eval.strings().resident(key)) return std::nullopt;
+  const StringRead stored = eval.strings().get(key);
   eval.lookups().take();  // no user's key
-  if (stored.lookup == Lookup::kNotResident) return std::nullopt;
   return parse(stored.value);
 }
 

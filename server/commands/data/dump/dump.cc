@@ -5,6 +5,7 @@
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/scan_options.h"
 #include "server/commands/data/common/slicing.h"
+#include "server/commands/data/common/string_reply.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/commands/data/dump/restored_value.h"
@@ -246,8 +247,11 @@ Outcome rdb_read(Call& call) {
   if (!cursor) return Outcome::kDone;
   call.eval().lookups().without_use();
   const KeyRef key = call.key(1);
+  const size_t max_bytes = whole ? SIZE_MAX : kDumpPieceBytes;
+  // ColdAttempt does not set an administrative command aside.
+  if (!is_piece_resident(call.eval(), key, *cursor, max_bytes)) return Outcome::kFetch;
   std::string bytes;
-  const Lookup lookup = export_value(call.eval(), key, *cursor, whole ? SIZE_MAX : kDumpPieceBytes, bytes);
+  const Lookup lookup = export_value(call.eval(), key, *cursor, max_bytes, bytes);
   if (lookup != Lookup::kFound) return reply_string(call, {lookup, {}});
   call.reply().array(4);
   call.reply().bulk(std::to_string(*cursor));
@@ -264,13 +268,15 @@ class SmallKeyDumper {
 
   // False: the key is too large, not in memory whole, or a Bloom filter, which the export may skip.
   bool add(const KeyRef& key) {
+    constexpr size_t kMaxValueBytes = kDumpPieceBytes / 16;
     constexpr size_t kMaxWastedBytes = 4 << 20;
     if (bytes_.size() >= kDumpPieceBytes || wasted_bytes_ >= kMaxWastedBytes) return false;
     const std::optional<ElementKind> kind = evaluation_.keys().kind(key);
     if (kind == ElementKind::kBloom || (kind == ElementKind::kJson && is_large_document(key))) return false;
+    if (!is_piece_resident(evaluation_, key, 0, kMaxValueBytes)) return false;
     std::string value;
     uint64_t cursor = 0;
-    if (export_value(evaluation_, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) {
+    if (export_value(evaluation_, key, cursor, kMaxValueBytes, value) != Lookup::kFound || cursor != 0) {
       wasted_bytes_ += value.size();
       return false;
     }
@@ -310,8 +316,7 @@ Outcome rdb_scan(Call& call) {
   if (must_fetch_first(call, [&] { return read_ahead_scan(call.eval().keyspace(), call.database, *cursor, limits); }))
     return Outcome::kFetch;
   std::vector<Scanned> found;
-  if (call.eval().databases().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident)
-    return Outcome::kFetch;
+  call.eval().databases().scan(call.database, *cursor, kKeysPerCall, found);
   for (Scanned& scanned : found) scanned.key = call.eval().keep(scanned.key);
   bool resident = true;
   for (const Scanned& scanned : found) resident &= call.eval().keys().resident({call.database, scanned.key});

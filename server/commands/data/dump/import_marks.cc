@@ -45,9 +45,10 @@ ImportMarks decode_marks(std::string_view bytes) {
 
 // Includes pending changes. nullopt: the row has to be fetched.
 std::optional<ImportMarks> read_marks(Evaluation& eval) try {
-  const StringRead stored = eval.strings().get(KeyRef(kFeedDatabase, kImportMarksKey));
+  const KeyRef key(kFeedDatabase, kImportMarksKey);
+  if (!eval.strings().resident(key)) return std::nullopt;
+  const StringRead stored = eval.strings().get(key);
   eval.lookups().take();  // no user's key
-  if (stored.lookup == Lookup::kNotResident) return std::nullopt;
   return decode_marks(stored.value);
 } catch (const lmdb_store::DamagedData&) {
   return ImportMarks{{.source = "an unknown source"}};

@@ -14,6 +14,11 @@ namespace {
 constexpr uint64_t kElementsPerStep = 256;
 constexpr uint64_t kLargeElementBytes = 64 << 10;
 
+uint64_t string_piece_bytes(size_t target_bytes) {
+  constexpr uint64_t kLeastPieceBytes = 1 << 20;
+  return std::max<uint64_t>(target_bytes, kLeastPieceBytes);
+}
+
 rdb::EntryId to_rdb(StreamId id) { return {id.ms, id.sequence}; }
 
 // The oldest type that has the stream's released entries and idempotency records. Consumers' active times and the
@@ -48,13 +53,11 @@ class ValueDumper {
       : evaluation_(evaluation), key_(key), target_bytes_(target_bytes), bytes_(out), out_(out) {}
 
   Lookup dump_string(uint64_t& cursor) {
-    constexpr uint64_t kLeastPieceBytes = 1 << 20;
     uint64_t size = 0;
     if (const Lookup lookup = evaluation_.strings().size(key_, size); lookup != Lookup::kFound) return lookup;
     const uint64_t offset = std::min(cursor & ~kFineCursorBit, size);
-    const uint64_t bytes = std::min(size - offset, std::max<uint64_t>(target_bytes_, kLeastPieceBytes));
+    const uint64_t bytes = std::min(size - offset, string_piece_bytes(target_bytes_));
     const StringRead read = evaluation_.strings().range(key_, offset, bytes);
-    if (read.lookup != Lookup::kFound) return read.lookup;
     expect_copy_of(bytes);
     if (cursor == 0) write_header(rdb::Type::kString, size);
     out_.raw(read.value);
@@ -335,6 +338,10 @@ Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, s
   cursor = dumper.dump_elements(*kind, read.size, cursor);
   if (kind == ElementKind::kEntry && cursor == 0) dumper.dump_stream_state().finish();
   return Lookup::kFound;
+}
+
+bool is_piece_resident(Evaluation& evaluation, const KeyRef& key, uint64_t cursor, size_t target_bytes) {
+  return evaluation.strings().resident(key, cursor & ~kFineCursorBit, string_piece_bytes(target_bytes));
 }
 
 Lookup dump_document_members(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes,

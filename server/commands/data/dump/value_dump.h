@@ -12,8 +12,10 @@ inline constexpr uint64_t kFineCursorBit = uint64_t{1} << 62;
 
 // Appends the piece at `cursor`, and moves the cursor; 0 is both the start and the end. The first piece begins with the
 // type. A piece ends soon after `out` reaches `target_bytes`. Pieces fit together only while the key does not change.
-// Returns kFound, or kMissing or kNotResident without appending. Throws rdb::FormatError if RDB cannot hold the value.
+// Returns kFound, or kMissing without appending. Throws rdb::FormatError if RDB cannot hold the value.
 Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes, std::string& out);
+// As StringOperations::resident(), for what dump_value() would read.
+bool is_piece_resident(Evaluation& evaluation, const KeyRef& key, uint64_t cursor, size_t target_bytes);
 
 // The first cursor of dump_document_members(), and a bit of all its others.
 inline constexpr uint64_t kMembersCursor = uint64_t{1} << 61;

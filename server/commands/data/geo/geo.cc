@@ -47,7 +47,7 @@ Outcome geodist(Call& call) {
   }
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, kScore).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<GeoPoint> from = place_of(call, key, call.args[2]);
   const std::optional<GeoPoint> to = place_of(call, key, call.args[3]);
   from&& to ? reply_distance(call, distance_m(*from, *to) / unit_m) : call.reply().null();

@@ -368,7 +368,7 @@ Outcome search(Call& call) {
   constexpr std::string_view kEvent = form == Form::kSearchStore ? "geosearchstore" : "georadiusstore";
   const KeyRef source = call.key(kSource);
   const auto [lookup, size] = call.eval().collections().find(source, kScore);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if ((call.spec->flags & kWrite) != 0) call.eval().keys().notify_if_missing(source);  // else the shard says it
   SearchReader reader(call, form, source, lookup == Lookup::kFound);
   if (center != Center::kNone && !reader.read_fixed(center)) return Outcome::kDone;

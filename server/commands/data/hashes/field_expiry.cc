@@ -160,7 +160,7 @@ Outcome hsetex(Call& call) {
   if (request->at_ms && !can_expire_at(call, *request->at_ms)) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, ElementKind::kField).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const bool exists = lookup == Lookup::kFound;
   const bool sets = request->key_must_exist.value_or(exists) == exists && meets_condition(call, key, *request);
   if (sets) set_fields(call, key, *request);

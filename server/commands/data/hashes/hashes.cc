@@ -70,7 +70,7 @@ Outcome hincrby(Call& call) {
   if (!addend) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, kField).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   int64_t sum = 0;
   if (const auto text = call.eval().collections().element(key, call.args[2])) {
     const std::optional<int64_t> value = resp::parse_integer(*text);
@@ -94,7 +94,7 @@ Outcome hincrbyfloat(Call& call) {
   if (!std::isfinite(*addend)) return reply_error(call, "ERR value is NaN or Infinity");
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, kField).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   long double sum = *addend;
   if (const auto text = call.eval().collections().element(key, call.args[2])) {
     const std::optional<long double> value = parse_long_double(*text);
@@ -166,7 +166,7 @@ Outcome hrandfield(Call& call) {
   }
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kField);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   // RESP3 has an array for each pair.
   const bool nested = with_values && call.reply().protocol() == resp::Protocol::kResp3;
   return reply_drawn_elements(call, key, size, *count, with_values && !nested ? 2 : 1, [&](const Element& element) {

@@ -78,7 +78,7 @@ bool get_text(Request& request) {
   std::vector<Path> paths;
   if (!parse_get_arguments(request, format, shape, paths)) return false;
   StoredDocument document(request, 1);
-  if (!document.check_lookup()) return false;
+  if (!document.check_type()) return false;
   if (!document.exists()) return reply_null(request);
   if (shape != Shape::kText) return reply_expanded(request, document, paths, shape, format);
   const bool all_legacy = std::ranges::all_of(paths, &Path::is_legacy);
@@ -101,7 +101,6 @@ bool get_text(Request& request) {
 bool get_from_key(Request& request, size_t key_index, const Path& path) {
   StoredDocument document(request, key_index);
   if (document.has_wrong_type()) return reply_null(request);
-  if (!document.check_lookup()) return false;
   const Matches matches = document.find(path);
   if (!document.exists() || (path.is_legacy && matches.empty())) return reply_null(request);
   Printer printer(kMaxReplyBytes);

@@ -12,7 +12,7 @@ Outcome Request::run(bool (*command)(Request&)) {
     error_ = rejection.message;
   }
   reply().out().truncate(reply_start_);
-  return refused_ ? refuse(call, *refused_) : reply_error(call, error_);
+  return has_wrong_type_ ? reply_wrong_type(call) : reply_error(call, error_);
 }
 
 bool Request::fail(std::string_view message) {
@@ -26,8 +26,8 @@ bool Request::fail_missing(const Path& path, std::string_view suffix) {
   return fail(std::string("ERR Path '").append(path.text).append("' does not exist").append(suffix));
 }
 
-bool Request::fail_lookup(Lookup lookup) {
-  refused_ = lookup;
+bool Request::fail_wrong_type() {
+  has_wrong_type_ = true;
   return false;
 }
 

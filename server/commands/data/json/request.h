@@ -29,7 +29,7 @@ class Request final : private WorkWatcher {
   [[gnu::cold]] bool fail(std::string_view message);
   [[gnu::cold]] bool fail_arity();
   [[gnu::cold]] bool fail_missing(const Path& path, std::string_view suffix = {});
-  bool fail_lookup(Lookup lookup);
+  bool fail_wrong_type();
 
   template <typename T>
   [[gnu::noinline]] bool take(Result<T>&& result, T& out) {
@@ -57,7 +57,7 @@ class Request final : private WorkWatcher {
   size_t reply_start_;
   Size arguments_;
   std::string error_;
-  std::optional<Lookup> refused_;
+  bool has_wrong_type_ = false;
 };
 
 // Unlike Writer::real(), it uses the shortest digits that read back as the same number.

@@ -1,7 +1,5 @@
 #include "server/commands/data/json/stored_document.h"
 
-#include "server/commands/data/common/string_reply.h"
-
 namespace capstan::json {
 
 StoredDocument::StoredDocument(Request& request, size_t key_index)
@@ -13,7 +11,7 @@ StoredDocument::StoredDocument(Request& request, size_t key_index)
 
 StoredDocument::~StoredDocument() = default;
 
-bool StoredDocument::check_lookup() { return is_usable(stored_.lookup) || request_.fail_lookup(stored_.lookup); }
+bool StoredDocument::check_type() { return !has_wrong_type() || request_.fail_wrong_type(); }
 
 Editor& StoredDocument::editor(bool changes_once) {
   if (editor_) return *editor_;
@@ -73,7 +71,7 @@ bool StoredDocument::save(std::string_view event) {
 Target::~Target() = default;
 
 bool Target::open(size_t path_index) {
-  if (!request.path_at(path_index, path) || !document.check_lookup()) return false;
+  if (!request.path_at(path_index, path) || !document.check_type()) return false;
   matches = document.find(path);
   return true;
 }

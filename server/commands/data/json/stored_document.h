@@ -17,7 +17,7 @@ class StoredDocument {
 
   bool has_wrong_type() const { return stored_.lookup == Lookup::kWrongType; }
   // Call it before the methods below. It succeeds for a missing key too.
-  bool check_lookup();
+  bool check_type();
   bool exists() const { return stored_.lookup == Lookup::kFound || editor_.has_value(); }
   Document& tree() { return document_; }
   // A missing key has no matches.

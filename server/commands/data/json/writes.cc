@@ -87,7 +87,7 @@ bool set_value(Request& request) {
 
 // Applies the triples of one key in their order. `triples` has the positions of their first arguments.
 bool prepare_triples(Request& request, StoredDocument& document, const std::vector<size_t>& triples) {
-  if (!document.check_lookup()) return false;
+  if (!document.check_type()) return false;
   for (const size_t first : triples) {
     Path path;
     if (!request.path_at(first + 1, path)) return false;

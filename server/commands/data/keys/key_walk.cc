@@ -11,8 +11,7 @@ Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
     found_.clear();
     const auto request = [&] { return call.eval().databases().read_ahead(call.database, cursor_, positions); };
     if (call.state != nullptr && read_ahead_.must_wait(request)) return Outcome::kFetch;
-    if (call.eval().databases().scan(call.database, cursor_, positions, found_) == Lookup::kNotResident)
-      return Outcome::kFetch;
+    call.eval().databases().scan(call.database, cursor_, positions, found_);
     looked_at += positions;
     remaining_ -= std::min<uint64_t>(remaining_, found_.size());
     // Removed keys leave positions behind for a while; the more of them in a row, the longer the next stride.

@@ -51,13 +51,10 @@ Outcome randomkey(Call& call) {
     return Outcome::kFetch;
   }
   std::string_view key;
-  const Lookup lookup = call.eval().databases().random_key(call.database, cursor, key);
-  if (lookup == Lookup::kFound) {
+  if (call.eval().databases().random_key(call.database, cursor, key) == Lookup::kFound) {
     call.reply().bulk(key);
-  } else if (lookup == Lookup::kMissing) {
-    call.reply().null();
   } else {
-    return refuse(call, lookup);
+    call.reply().null();
   }
   return Outcome::kDone;
 }

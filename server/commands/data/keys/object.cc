@@ -50,7 +50,7 @@ Outcome encoding(Call& call) {
   } else if (read.lookup == Lookup::kMissing) {
     call.reply().null();
   } else {
-    return refuse(call, read.lookup);
+    return reply_wrong_type(call);
   }
   return Outcome::kDone;
 }
@@ -63,7 +63,6 @@ Outcome refcount(Call& call) {
     return Outcome::kDone;
   }
   const StringRead read = call.eval().strings().range(key, 0, kMaxEmbeddedBytes + 1);
-  if (read.lookup == Lookup::kNotResident) return refuse(call, read.lookup);
   const std::optional<int64_t> integer = resp::parse_integer(read.value);
   const bool shared = integer && *integer >= 0 && *integer < kSharedIntegers;
   call.reply().integer(shared ? std::numeric_limits<int32_t>::max() : 1);

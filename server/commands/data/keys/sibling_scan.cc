@@ -24,7 +24,6 @@ class SiblingSearch {
   // Adds its work to `spent`. After kAgain or kFetch, call it again.
   Outcome step(Evaluation& eval, const KeyRef& key, uint64_t& spent) {
     const LoadedKey& loaded = eval.view().load(key);
-    if (!loaded.resident) return Outcome::kFetch;
     spent += 1 + (loaded.row != nullptr ? loaded.row->payload().size() / kSearchedBytesPerElement : 0);
     if (!loaded.exists || loaded.long_string != nullptr) return Outcome::kDone;
     finished_ = wanted_names_ == 0 && loaded.is_decoded &&
@@ -200,7 +199,6 @@ Outcome list_conflicting_elements(Call& call, uint64_t count) {
   if (!state) {
     const KeyRef key = call.key(1);
     const LoadedKey& loaded = eval.view().load(key);
-    if (!loaded.resident) return Outcome::kFetch;
     const bool has_names = holds_numbers(loaded.kind) && has_id(loaded.kind);
     if (loaded.exists && !has_names && !(loaded.is_decoded && loaded.state->has_type_conflict()))
       return reply_wrong_type(call);

@@ -181,8 +181,8 @@ Outcome list_siblings(Call& call) {
   KeyState state;
   ElementKind visible = field ? ElementKind::kField : ElementKind::kString;
   const Lookup lookup = call.eval().version_editor().read(call.key(1), field, state, visible);
-  if (lookup == Lookup::kNotResident) return Outcome::kFetch;
-  const std::optional<ElementKind> kind = is_usable(lookup) ? listed_kind(state, visible, field) : std::nullopt;
+  const std::optional<ElementKind> kind =
+      lookup != Lookup::kWrongType ? listed_kind(state, visible, field) : std::nullopt;
   if (!kind && !field && holds_numbers(visible)) {
     return reply_error(call,
                        "WRONGTYPE the siblings of this key belong to its fields or members: list those in conflict "
@@ -283,7 +283,7 @@ Outcome resolve_siblings(Call& call) {
   KeyState state;
   ElementKind visible = kind;
   const Lookup lookup = editor.read(call.key(1), request->field, state, visible);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (visible != kind && !state.has_type_conflict()) return reply_wrong_type(call);
   if (request->if_unchanged && has_changed(state, *request, call.eval().now_ms()))
     return reply_error(call, "MISMATCH the value was written or deleted after SIBLINGS: list its siblings again");

@@ -137,8 +137,9 @@ Found look_up(Call& call, std::string_view pattern, std::string_view element) {
     const std::optional<std::string_view> value = call.eval().collections().element(key, field);
     return {.value = value ? std::optional(call.eval().keep(*value)) : std::nullopt};
   }
+  if (!call.eval().strings().resident(key)) return {.resident = false};
   const StringRead read = call.eval().strings().get(key);
-  if (read.lookup != Lookup::kFound) return {.resident = read.lookup != Lookup::kNotResident};
+  if (read.lookup != Lookup::kFound) return {};
   const std::string_view value = call.eval().keep(read.value);
   call.eval().strings().release(read);
   return {.value = value};
@@ -335,7 +336,7 @@ Outcome sort(Call& call) {
   if (!options) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = sortable(call, key);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (may_store) call.eval().keys().notify_if_missing(key);  // else the shard says it
   if (!options->sorted && (options->store != 0 || call.from_script) &&
       call.eval().keys().kind(key) == ElementKind::kMember) {

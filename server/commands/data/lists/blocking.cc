@@ -37,7 +37,7 @@ Outcome take_or_wait(Call& call, size_t first, size_t keys, size_t timeout_index
     const auto [lookup, outcome] = Popped{take(i)};
     if (lookup == Lookup::kFound) return outcome;
     if (lookup == Lookup::kMissing || (awaited && lookup == Lookup::kWrongType)) continue;
-    return refuse(call, lookup);
+    return reply_wrong_type(call);
   }
   if (call.state == nullptr) {
     call.reply().null_array();

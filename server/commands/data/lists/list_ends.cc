@@ -84,7 +84,7 @@ Lookup move_element(Call& call, ListEnd from, ListEnd to) {
   const auto [found, source_size] = call.eval().collections().find(source, kPosition);
   if (found != Lookup::kFound) return found;
   const auto [usable, target_size] = call.eval().collections().find(target, kPosition);
-  if (!is_usable(usable)) return usable;
+  if (usable == Lookup::kWrongType) return usable;
   const Element moved = call.eval().collections().at(source, rank_at(from, source_size));
   const std::string_view id = call.eval().keep(moved.id), value = call.eval().keep(moved.value);
   call.reply().bulk(value);
@@ -143,7 +143,7 @@ Outcome pop(Call& call) {
   if (!count || *count < 0) return reply_error(call, "ERR value is out of range, must be positive");
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kPosition);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (size == 0) {
     counted ? call.reply().null_array() : call.reply().null();
     return Outcome::kDone;
@@ -156,7 +156,7 @@ Outcome pop(Call& call) {
 
 Outcome reply_moved(Call& call, ListEnd from, ListEnd to) {
   const Lookup lookup = move_element(call, from, to);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (lookup == Lookup::kMissing) call.reply().null();
   return Outcome::kDone;
 }
@@ -170,7 +170,7 @@ Outcome lmpop(Call& call) {
   const std::optional<MultiplePop> pop = multiple_pop_arguments(call, 1, "left", "right");
   if (!pop) return Outcome::kDone;
   const auto [lookup, outcome] = pop_first_list(call, pop->keys, end_of_list(*pop), pop->count);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (lookup == Lookup::kMissing) call.reply().null_array();
   return outcome;
 }

@@ -56,7 +56,7 @@ Outcome lrange(Call& call) {
   if (!stop) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kPosition);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const Ranks ranks = ranks_of(*start, *stop, size);
   const uint64_t count = ranks.end - ranks.first;
   const auto head = [&] { call.reply().array(count); };
@@ -116,7 +116,7 @@ Outcome linsert(Call& call) {
   if (!after && !same_word(call.args[2], "before")) return reply_syntax_error(call);
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kPosition);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   uint64_t pivot = 0;
   call.eval().collections().walk(key, 0, false, [&](const Element& element) {
     if (element.value == call.args[3]) return false;
@@ -171,7 +171,7 @@ Outcome lrem(Call& call) {
   if (!count) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kPosition);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const bool backwards = *count < 0;
   const uint64_t most = *count == 0 ? size : backwards ? -static_cast<uint64_t>(*count) : static_cast<uint64_t>(*count);
   const ElementRun list{backwards ? size - 1 : 0, size, backwards};
@@ -195,7 +195,7 @@ Outcome ltrim(Call& call) {
   if (!stop) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kPosition);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const Ranks kept = ranks_of(*start, *stop, size);
   const RankRange gone[] = {{0, kept.first}, {kept.end, size - kept.end}};
   const Outcome outcome = size == 0 ? Outcome::kDone : remove_ranges(call, key, kPosition, gone, "ltrim");
@@ -266,7 +266,7 @@ Outcome lpos(Call& call) {
   if (!search) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kPosition);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::vector<uint64_t> found = matches(call, key, size, *search);
   if (search->count) call.reply().array(found.size());
   for (const uint64_t rank : found) call.reply().integer(static_cast<int64_t>(rank));

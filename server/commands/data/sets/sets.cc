@@ -54,9 +54,9 @@ Outcome smove(Call& call) {
     call.reply().integer(0);
     return Outcome::kDone;
   }
-  if (source != Lookup::kFound) return refuse(call, source);
+  if (source == Lookup::kWrongType) return reply_wrong_type(call);
   const Lookup target = call.eval().collections().find(to, kMember).lookup;
-  if (!is_usable(target)) return refuse(call, target);
+  if (target == Lookup::kWrongType) return reply_wrong_type(call);
   const bool there = call.eval().collections().element(from, member).has_value();
   if (there && from.name != to.name) {
     const bool had = call.eval().collections().element(to, member).has_value();
@@ -105,7 +105,7 @@ Outcome spop(Call& call) {
   }
   const KeyRef key = call.key(1);
   const CollectionRead set = call.eval().collections().find(key, kMember);
-  if (!is_usable(set.lookup)) return refuse(call, set.lookup);
+  if (set.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const uint64_t size = set.size;
   if (call.args.size() == 2) return spop_one(call, key, size);
   const uint64_t taken = std::min<uint64_t>(static_cast<uint64_t>(count), size);
@@ -140,7 +140,7 @@ Outcome srandmember(Call& call) {
   if (!count) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kMember);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   return reply_drawn_elements(call, key, size, *count, 1,
                               [&](const Element& element) { call.reply().bulk(element.id); });
 }
@@ -156,8 +156,8 @@ std::optional<SlicedInput> read_sets(Call& call, Operation operation, size_t fir
   for (size_t i = first; i < last; ++i) {
     const KeyRef key = call.key(i);
     const CollectionRead read = call.eval().collections().find(key, kMember);
-    if (!is_usable(read.lookup)) {
-      outcome = refuse(call, read.lookup);
+    if (read.lookup == Lookup::kWrongType) {
+      outcome = reply_wrong_type(call);
       return std::nullopt;
     }
     sets.push_back({key, read.size});

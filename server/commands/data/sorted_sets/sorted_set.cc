@@ -54,7 +54,7 @@ bool has_add_condition(std::span<const std::string_view> args) {
 
 Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember> members, const AddOptions& options) {
   const Lookup lookup = call.eval().collections().find(key, kScore).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   call.eval().collections().expect(key, members.size(), [&](size_t i) { return members[i].member; });
   absl::InlinedVector<Element, 4> elements;
   absl::flat_hash_map<std::string_view, double> earlier;  // of several members, those among `elements`

@@ -170,8 +170,8 @@ Sources read_sources(Call& call, size_t index, Outcome& outcome) {
       source.kind = ElementKind::kMember;
       read = call.eval().collections().find(source.key, source.kind);
     }
-    if (!is_usable(read.lookup)) {
-      outcome = refuse(call, read.lookup);
+    if (read.lookup == Lookup::kWrongType) {
+      outcome = reply_wrong_type(call);
       return {};
     }
     source.size = read.size;

@@ -45,7 +45,7 @@ Outcome zpop(Call& call) {
   if (!count || *count < 0) return reply_error(call, "ERR value is out of range, must be positive");
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kScore);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const uint64_t taken = std::min(static_cast<uint64_t>(*count), size);
   if (!counted && taken == 1) {
     return pop(
@@ -61,7 +61,7 @@ Outcome zmpop(Call& call) {
   const std::optional<MultiplePop> wanted = multiple_pop_arguments(call, 1, "min", "max");
   if (!wanted) return Outcome::kDone;
   const auto [lookup, outcome] = pop_from_first(call, wanted->keys, end_of(*wanted), wanted->count, PopReply::kSeveral);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (lookup == Lookup::kMissing) call.reply().null_array();
   return outcome;
 }

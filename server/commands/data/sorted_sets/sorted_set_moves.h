@@ -17,8 +17,8 @@ enum class PopReply : uint8_t {
 };
 
 // Takes up to `count` members out of the first of these keys that has some, and replies them with the key's name.
-// kMissing: none has any; nothing is replied. kWrongType, kNotResident: of a key before it; refuse(). Precondition:
-// count > 0.
+// kMissing: none has any; nothing is replied. kWrongType: a key before it has another type; nothing is replied.
+// Precondition: count > 0.
 Popped pop_from_first(Call& call, std::span<const std::string_view> keys, End end, uint64_t count, PopReply shape);
 
 constexpr End end_of(const MultiplePop& pop) { return pop.from_last ? End::kHighest : End::kLowest; }

@@ -239,7 +239,7 @@ Outcome zrange(Call& call) {
   if (!read_range(call, 2, form, options)) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kKind);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const RankRange ranks = ranks_in(call, key, size, options.range);
   const bool backwards = options.range.reverse;
   const ElementRun run{backwards ? ranks.first + ranks.count - 1 : ranks.first, ranks.count, backwards};
@@ -254,7 +254,7 @@ Outcome zrangestore(Call& call) {
   if (!read_range(call, 3, {.open = true, .stores = true}, options)) return Outcome::kDone;
   const KeyRef source = call.key(2);
   const auto [lookup, size] = call.eval().collections().find(source, kKind);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   call.eval().keys().notify_if_missing(source);  // it writes, so nobody else says it
   const RankRange ranks = ranks_in(call, source, size, options.range);
   return store_result(call, {{{source, size}}, ranks.count}, call.key(1), kKind, "zrangestore", [&](Slice slice) {
@@ -272,7 +272,7 @@ Outcome zcount(Call& call) {
   if (!read_bounds(call, 2, range)) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kKind);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   call.reply().integer(static_cast<int64_t>(ranks_in(call, key, size, range).count));
   return Outcome::kDone;
 }
@@ -283,7 +283,7 @@ Outcome zremrange(Call& call) {
   if (!read_bounds(call, 2, range)) return Outcome::kDone;
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kKind);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const RankRange ranks = ranks_in(call, key, size, range);
   const Outcome outcome =
       ranks.count == 0 ? Outcome::kDone : remove_ranges(call, key, kKind, {&ranks, 1}, call.spec->name);

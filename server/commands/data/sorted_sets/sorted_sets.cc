@@ -69,7 +69,7 @@ bool read_add_arguments(Call& call, AddArguments& arguments) {
 Outcome increment(Call& call, const AddOptions& options, const ScoredMember& by) {
   const KeyRef key = call.key(1);
   const Lookup lookup = call.eval().collections().find(key, kScore).lookup;
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<double> before = score_of(call, key, by.member);
   const double sum = before ? *before + by.score : by.score;
   if (before ? options.absent_only : options.present_only) {
@@ -156,7 +156,7 @@ Outcome zrandmember(Call& call) {
   }
   const KeyRef key = call.key(1);
   const auto [lookup, size] = call.eval().collections().find(key, kScore);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   return reply_drawn_elements(call, key, size, *count, items_of_member(call, with_scores), [&](const Element& element) {
     reply_member(call, {element.id, score_of(element)}, with_scores);
   });

@@ -45,7 +45,7 @@ class Stream {
   static constexpr uint64_t kLargeTrim = 10'000;
   static constexpr uint64_t kMaxBlockEntries = 100;
 
-  // A missing key reads as an empty stream. If lookup() is neither kFound nor kMissing, nothing else may be called.
+  // A missing key reads as an empty stream. If lookup() is kWrongType, nothing else may be called.
   Stream(Evaluation& evaluation, const KeyRef& key);
   Stream(const Stream&) = delete;
 

@@ -67,7 +67,7 @@ bool record_empty_poll(Stream& stream, ConsumerGroup& group, std::string_view na
 template <Outcome (*function)(Call&, Stream&), size_t index = 1>
 Outcome on_stream(Call& call) {
   Stream stream(call.eval(), call.key(index));
-  return is_usable(stream.lookup()) ? function(call, stream) : refuse(call, stream.lookup());
+  return stream.lookup() == Lookup::kWrongType ? reply_wrong_type(call) : function(call, stream);
 }
 
 }  // namespace capstan

@@ -244,7 +244,7 @@ Outcome xautoclaim(Call& call) {
   const std::optional<StreamInterval> interval = stream_interval_arguments(call, call.args[5], "+");
   if (!interval || !parse_autoclaim_options(call, options, count) || !require_strong(call)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   call.eval().keys().notify_if_missing(stream.elements().key());
   std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
   if (!group) return Outcome::kDone;

@@ -37,7 +37,7 @@ Outcome xgroup(Call& call) {
   GroupOptions options;
   if (!parse_group_options(call, options) || !require_strong(call)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(2));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (stream.exists() || options.creates_stream) return subcommand(call, stream, options);
   return reply_error(call,
                      "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use "

@@ -55,7 +55,7 @@ Outcome xidmprecord(Call& call) {
   if (producer.empty()) return reply_error(call, "ERR producer ID must be non-empty");
   if (message.empty()) return reply_error(call, "ERR idempotent ID must be non-empty");
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (!stream.exists()) return reply_error(call, "ERR no such key");
   if (!stream.find(*id)) return reply_error(call, "ERR No such message in stream");
   IdempotencyRecords records(stream);

@@ -141,7 +141,7 @@ Outcome xpending(Call& call) {
   std::optional<std::string_view> name;
   if (!summary && !parse_pending_filter(call, filter, name)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   std::optional<ConsumerGroup> group = group_argument(call, stream, call.args[2]);
   if (!group) return Outcome::kDone;
   if (summary) {
@@ -162,7 +162,7 @@ Outcome xpending(Call& call) {
 template <Outcome (*subcommand)(Call&, Stream&)>
 Outcome xinfo(Call& call) {
   Stream stream(call.eval(), call.key(2));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   call.eval().keys().notify_if_missing(stream.elements().key());
   return stream.exists() ? subcommand(call, stream) : reply_error(call, "ERR no such key");
 }

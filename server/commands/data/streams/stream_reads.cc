@@ -96,9 +96,7 @@ class StreamRead {
       after_.push_back({resumed.varint(), resumed.varint()});
       if (is_skipped(i)) continue;
       open(i);
-      const Lookup lookup = stream_->lookup();
-      if (lookup == Lookup::kNotResident || (lookup == Lookup::kWrongType && awaited_ == nullptr))
-        return refuse(call_, lookup);
+      if (stream_->lookup() == Lookup::kWrongType && awaited_ == nullptr) return reply_wrong_type(call_);
       if (awaited_ == nullptr) call_.eval().keys().notify_if_missing(stream_->elements().key());
       if (!check_group() || (awaited_ == nullptr && !parse_start(i))) return Outcome::kDone;
       if (!group_ && start_text(i) == "+") after_[i] = before_last_entry();

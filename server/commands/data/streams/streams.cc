@@ -113,7 +113,7 @@ Outcome xadd(Call& call) {
   AddRequest request;
   if (!parse_add(call, request)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (!stream.exists() && !request.creates_stream) {
     call.reply().null();
     return Outcome::kDone;
@@ -153,7 +153,7 @@ Outcome xtrim(Call& call) {
   }
   if (!check_trim_options(call, false, options)) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   const TrimResult trim = trim_and_commit(call, stream, options);
   if (trim.outcome != Outcome::kDone) return trim.outcome;
   if (trim.removed > 0) call.eval().notifier().notify(EventClass::kStream, "xtrim", stream.elements().key());
@@ -210,7 +210,7 @@ Outcome xsetid(Call& call) {
   SetIdOptions options;
   if (!id || !parse_setid_options(call, *id, options) || !require_strong(call, "XSETID")) return Outcome::kDone;
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (!stream.exists()) return reply_error(call, "ERR no such key");
   if (*id < stream.max_deleted_id())
     return reply_error(call, "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
@@ -252,7 +252,7 @@ Outcome xrange(Call& call) {
     if (!limit) return Outcome::kDone;
   }
   Stream stream(call.eval(), call.key(1));
-  if (!is_usable(stream.lookup())) return refuse(call, stream.lookup());
+  if (stream.lookup() == Lookup::kWrongType) return reply_wrong_type(call);
   if (!stream.exists() || *limit == 0) {
     stream.exists() ? call.reply().null_array() : call.reply().array(0);
     return Outcome::kDone;

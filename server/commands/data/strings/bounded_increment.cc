@@ -7,7 +7,6 @@
 #include "base/extended_float.h"
 #include "quorum/model/number.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/string_reply.h"
 #include "server/commands/data/strings/set_options.h"
 
 namespace capstan {
@@ -128,17 +127,16 @@ Number number_of(long double value, bool real) {
   return real ? Number::real(value) : Number::integer(static_cast<int64_t>(value));
 }
 
-Lookup store_increment(Call& call, const KeyRef& key, long double value, const IncrementStep& step, bool real) {
+void store_increment(Call& call, const KeyRef& key, long double value, const IncrementStep& step, bool real) {
   std::string text;
   number_of(step.result, real).append_to(text);
   if (add_extended(value, step.addend) != step.result) {
     // No addend reaches the bound exactly.
     call.eval().strings().set(key, call.eval().keep(text), /*keep_ttl=*/true);
-  } else if (call.eval().strings().add(key, number_of(step.addend, real), text) == Lookup::kNotResident) {
-    return Lookup::kNotResident;
+  } else {
+    call.eval().strings().add(key, number_of(step.addend, real), text);
   }
   call.eval().notifier().notify(EventClass::kString, real ? "incrbyfloat" : "incrby", key);
-  return Lookup::kFound;
 }
 
 Outcome reply_increment(Call& call, const IncrementStep& step, bool real) {
@@ -157,7 +155,7 @@ Outcome increment_within(Call& call, const IncrementOptions& options, const Incr
   const KeyRef key = call.key(1);
   const bool real = options.is_real();
   const StringRead read = call.eval().strings().get(key);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<Number> old = read.lookup == Lookup::kFound ? parse_number(read.value, real) : Number();
   if (!old) return real ? reply_error(call, "ERR value is not a valid float") : reply_not_integer(call);
   if (std::isinf(old->as_real())) return reply_error(call, "ERR value cannot be Infinity");
@@ -173,7 +171,7 @@ Outcome increment_within(Call& call, const IncrementOptions& options, const Incr
     if (read.lookup == Lookup::kFound) expire_at(call, key, at_ms);
     return reply_increment(call, step, real);
   }
-  if (store_increment(call, key, old->as_real(), step, real) == Lookup::kNotResident) return Outcome::kFetch;
+  store_increment(call, key, old->as_real(), step, real);
   if (expires) expire_at(call, key, at_ms);
   if (options.expiry.ttl == SetOptions::Ttl::kPersist) persist(call, key);
   return reply_increment(call, step, real);

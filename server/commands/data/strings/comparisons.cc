@@ -34,7 +34,6 @@ Outcome delex(Call& call) {
   if (call.args.size() == 2) return delete_if(call, key, true);
   if (call.args.size() != 4) return reply_wrong_arity(call, *call.spec);
   const StringRead read = call.eval().strings().get(key);
-  if (read.lookup == Lookup::kNotResident) return Outcome::kFetch;
   if (read.lookup == Lookup::kWrongType)
     return reply_error(call, "ERR Key should be of string type if conditions are specified");
   if (read.lookup == Lookup::kMissing) {
@@ -51,7 +50,7 @@ Outcome delex(Call& call) {
 Outcome delifeq(Call& call) {
   const KeyRef key = call.key(1);
   const StringRead read = call.eval().strings().get(key);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const bool equal = read.lookup == Lookup::kFound && read.value == call.args[2];
   call.eval().strings().release(read);
   return delete_if(call, key, equal);

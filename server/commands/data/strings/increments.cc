@@ -8,7 +8,6 @@
 #include "base/extended_float.h"
 #include "quorum/model/number.h"
 #include "server/commands/data/common/arguments.h"
-#include "server/commands/data/common/string_reply.h"
 
 namespace capstan {
 namespace {
@@ -23,8 +22,8 @@ Outcome increment(Call& call, int64_t addend) {
     const std::optional<int64_t> value = resp::parse_integer(read.value);
     if (!value) return reply_not_integer(call);
     sum = *value;
-  } else if (read.lookup != Lookup::kMissing) {
-    return refuse(call, read.lookup);
+  } else if (read.lookup == Lookup::kWrongType) {
+    return reply_wrong_type(call);
   }
   if (__builtin_add_overflow(sum, addend, &sum)) {
     return reply_error(call, "ERR increment or decrement would overflow");
@@ -32,8 +31,7 @@ Outcome increment(Call& call, int64_t addend) {
   char digits[kMaxIntegerBytes];
   const char* const end = std::to_chars(digits, digits + sizeof digits, sum).ptr;
   const std::string_view text(digits, static_cast<size_t>(end - digits));
-  const Lookup added = call.eval().strings().add(key, Number::integer(addend), text);
-  if (added == Lookup::kNotResident) return refuse(call, added);
+  call.eval().strings().add(key, Number::integer(addend), text);
   call.eval().notifier().notify(EventClass::kString, "incrby", key);
   call.reply().integer(sum);
   return Outcome::kDone;
@@ -58,7 +56,7 @@ Outcome decrby(Call& call) {
 Outcome incrbyfloat(Call& call) {
   const KeyRef key = call.key(1);
   const StringRead read = call.eval().strings().get(key);
-  if (!is_usable(read.lookup)) return refuse(call, read.lookup);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<Number> value = read.lookup == Lookup::kFound ? Number::parse(read.value) : Number::integer(0);
   const std::optional<Number> addend = Number::parse(call.args[2]);
   if (!value || !addend) return reply_error(call, "ERR value is not a valid float");
@@ -67,8 +65,7 @@ Outcome incrbyfloat(Call& call) {
   if (!std::isfinite(sum)) return reply_error(call, "ERR increment would produce NaN or Infinity");
   std::string text;
   Number::real(sum).append_to(text);
-  const Lookup added = call.eval().strings().add(key, Number::real(addend->as_real()), text);
-  if (added == Lookup::kNotResident) return refuse(call, added);
+  call.eval().strings().add(key, Number::real(addend->as_real()), text);
   call.eval().notifier().notify(EventClass::kString, "incrbyfloat", key);
   call.reply().bulk(text);
   return Outcome::kDone;

@@ -68,7 +68,7 @@ Outcome set_with_options(Call& call) {
   const KeyRef key = call.key(1);
   StringRead old;
   if (options->get || compares_value(options->condition)) old = call.eval().strings().get(key);
-  if (!is_usable(old.lookup)) return refuse(call, old.lookup);
+  if (old.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<bool> verdict = holds(call, key, *options, old);
   if (!verdict) return Outcome::kDone;
   const bool sets = *verdict;
@@ -122,7 +122,7 @@ Outcome getset(Call& call) {
   const KeyRef key = call.key(1);
   const StringRead old = call.eval().strings().get(key);
   const Outcome outcome = reply_string(call, old);
-  if (!is_usable(old.lookup)) return outcome;
+  if (old.lookup == Lookup::kWrongType) return outcome;
   call.eval().keys().notify_if_missing(key);
   put(call, key, call.args[2]);
   return outcome;
@@ -161,14 +161,9 @@ Outcome getex(Call& call) {
 }
 
 Outcome mget(Call& call) {
-  // Nothing may be replied before all values are known to be in memory.
-  const size_t position = call.reply().position();
   call.reply().array(call.args.size() - 1);
-  bool resident = true;
   for (size_t i = 1; i < call.args.size() && !call.reply().over_limit(); ++i) {
     const StringRead read = call.eval().strings().get(call.key(i));
-    resident &= read.lookup != Lookup::kNotResident;
-    if (!resident && call.eval().rows().missing().size() >= lmdb_store::RowFetcher::kBatchRows) break;
     if (read.lookup == Lookup::kFound) {
       call.reply().bulk(read.value);
       call.eval().strings().release(read);
@@ -176,8 +171,7 @@ Outcome mget(Call& call) {
       call.reply().null();
     }
   }
-  if (!resident) call.reply().out().truncate(position);
-  return resident ? Outcome::kDone : Outcome::kFetch;
+  return Outcome::kDone;
 }
 
 bool has_whole_pairs(const Call& call) { return call.args.size() % 2 == 1; }

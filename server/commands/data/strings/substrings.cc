@@ -19,13 +19,12 @@ Outcome append(Call& call) {
   const std::string_view bytes = call.args[2];
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(key, size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (!is_allowed_size(call, size, bytes.size())) return reply_too_long(call);
   if (lookup == Lookup::kMissing) {
     call.eval().strings().set(key, bytes, true);
   } else if (!bytes.empty()) {
-    const Lookup spliced = call.eval().strings().splice(key, size, bytes);
-    if (spliced == Lookup::kNotResident) return refuse(call, spliced);
+    call.eval().strings().splice(key, size, bytes);
   }
   call.eval().notifier().notify(EventClass::kString, "append", key);
   call.reply().integer(static_cast<int64_t>(size + bytes.size()));
@@ -35,7 +34,7 @@ Outcome append(Call& call) {
 Outcome strlen(Call& call) {
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(call.key(1), size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   call.reply().integer(static_cast<int64_t>(size));
   return Outcome::kDone;
 }
@@ -48,7 +47,7 @@ Outcome getrange(Call& call) {
   const KeyRef key = call.key(1);
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(key, size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const std::optional<IndexRange> range = clip_range(*start, *end, size);
   if (!range) {
     call.reply().bulk("");
@@ -65,12 +64,11 @@ Outcome setrange(Call& call) {
   const std::string_view bytes = call.args[3];
   uint64_t size = 0;
   const Lookup lookup = call.eval().strings().size(key, size);
-  if (!is_usable(lookup)) return refuse(call, lookup);
+  if (lookup == Lookup::kWrongType) return reply_wrong_type(call);
   if (!bytes.empty()) {
     const auto at = static_cast<uint64_t>(*offset);
     if (!is_allowed_size(call, at, bytes.size())) return reply_too_long(call);
-    const Lookup spliced = call.eval().strings().splice(key, at, bytes);
-    if (spliced == Lookup::kNotResident) return refuse(call, spliced);
+    call.eval().strings().splice(key, at, bytes);
     call.eval().notifier().notify(EventClass::kString, "setrange", key);
     size = std::max<uint64_t>(size, at + bytes.size());
   }
@@ -154,7 +152,6 @@ Outcome lcs(Call& call) {
   if (a.lookup == Lookup::kWrongType || b.lookup == Lookup::kWrongType) {
     return reply_error(call, "ERR The specified keys must contain string values");
   }
-  if (a.lookup == Lookup::kNotResident || b.lookup == Lookup::kNotResident) return Outcome::kFetch;
   const std::optional<LcsOptions> options = lcs_options(call);
   if (!options) return Outcome::kDone;
   if (lcs_table_bytes(a.value.size(), b.value.size()) > call.max_string_bytes) {
