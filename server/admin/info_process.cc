@@ -24,9 +24,10 @@ std::string operating_system() {
   return std::string(name.sysname) + " " + name.release + " " + name.machine;
 }
 
-std::string executable() {
+const std::string& executable() {
   std::error_code error;
-  return std::filesystem::read_symlink("/proc/self/exe", error).string();
+  static const std::string kPath = std::filesystem::read_symlink("/proc/self/exe", error).string();
+  return kPath;
 }
 
 void write_allocator(InfoText& text, const MemoryUse& use) {

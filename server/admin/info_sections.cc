@@ -11,11 +11,19 @@
 
 namespace capstan {
 
-std::string InfoText::format(double value, int digits) {
-  char text[64];
-  std::snprintf(text, sizeof text, "%.*f", digits, value);
-  return text;
+void InfoText::title(std::string_view title) {
+  using namespace std::string_view_literals;
+  for (const std::string_view part : {text_.size() == 0 ? "# "sv : "\r\n# "sv, title, "\r\n"sv}) text_.append(part);
 }
+
+void InfoText::field(std::string_view name, std::string_view value) {
+  text_.append(name);
+  text_.push_back(':');
+  text_.append(value);
+  text_.append(std::string_view("\r\n"));
+}
+
+std::string InfoText::format(double value, int digits) { return fmt::format("{:.{}f}", value, digits); }
 
 std::string InfoText::human(uint64_t bytes) {
   constexpr std::string_view kUnits = "BKMGTPE";
@@ -117,16 +125,16 @@ void write_health(InfoText& text, const InfoContext& context) {
 
 constexpr InfoSection kSections[] = {
     {"server", "Server", true, write_server},
-    {"clients", "Clients", true, write_figures<Figure::kClients>},
-    {"memory", "Memory", true, write_memory},
+    {"clients", "Clients", true, write_figures<Figure::kClients>, {.clients = true}},
+    {"memory", "Memory", true, write_memory, {.clients = true, .memory = true}},
     {"persistence", "Persistence", true, write_persistence},
-    {"stats", "Stats", true, write_figures<Figure::kStats>},
+    {"stats", "Stats", true, write_figures<Figure::kStats>, {.clients = true, .keys = true}},
     {"replication", "Replication", true, write_replication},
     {"cpu", "CPU", true, write_cpu},
     {"modules", "Modules", true, write_modules},
-    {"commandstats", "Commandstats", false, write_commandstats, true},
-    {"errorstats", "Errorstats", true, write_errorstats},
-    {"latencystats", "Latencystats", false, write_latencystats, true},
+    {"commandstats", "Commandstats", false, write_commandstats, {.commands = true}},
+    {"errorstats", "Errorstats", true, write_errorstats, {.clients = true}},
+    {"latencystats", "Latencystats", false, write_latencystats, {.commands = true}},
     {"cluster", "Cluster", true, write_cluster},
     {"sentinel", "Sentinel", false, write_sentinel},
     {"quorum", "Quorum", true, write_quorum},
@@ -135,10 +143,10 @@ constexpr InfoSection kSections[] = {
     {"gossip", "Gossip", true, write_gossip},
     {"journal", "Journal", true, write_journal},
     {"lmdb", "LMDB", true, write_figures<Figure::kLmdb>},
-    {"backup", "Backup", true, write_backup},
+    {"backup", "Backup", true, write_backup, {.keys = true}},
     {"health", "Health", true, write_health},
-    {"shards", "Shards", true, write_shards},
-    {"keyspace", "Keyspace", true, write_keyspace},
+    {"shards", "Shards", true, write_shards, {.keys = true}},
+    {"keyspace", "Keyspace", true, write_keyspace, {.keys = true}},
 };
 
 }  // namespace

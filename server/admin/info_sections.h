@@ -1,13 +1,14 @@
 // INFO's sections: Redis 7.0's with its names of fields, as far as there is something true to say, and ours.
 #pragma once
 
+#include <spdlog/fmt/fmt.h>
+
+#include <concepts>
 #include <cstdint>
-#include <cstdio>
 #include <initializer_list>
 #include <span>
 #include <string>
 #include <string_view>
-#include <type_traits>
 
 #include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
@@ -19,16 +20,13 @@ class Node;
 
 class InfoText {
  public:
-  void title(std::string_view title) {
-    if (!text_.empty()) text_.append("\r\n");
-    text_.append("# ").append(title).append("\r\n");
+  void title(std::string_view title);
+  void field(std::string_view name, std::string_view value);
+  template <std::integral T>
+  void field(std::string_view name, T value) {
+    const fmt::format_int digits(+value);  // a bool becomes a number
+    field(name, std::string_view(digits.data(), digits.size()));
   }
-  void field(std::string_view name, std::string_view value) {
-    text_.append(name).append(":").append(value).append("\r\n");
-  }
-  template <typename T>
-  requires std::is_arithmetic_v<T>
-  void field(std::string_view name, T value) { field(name, std::string_view(std::to_string(value))); }
   void real(std::string_view name, double value, int digits = 2) { field(name, format(value, digits)); }
   // Fields of Redis mechanisms that Capstan does not have, such as forks; monitoring tools expect them.
   void zeros(std::initializer_list<std::string_view> names) {
@@ -39,13 +37,13 @@ class InfoText {
   // One row of figure_table.h, or all rows of a section.
   void figure(const Figures& values, FigureName name);
   void figures(const Figures& values, Figure::Section section);
-  const std::string& text() const { return text_; }
+  std::string text() const { return fmt::to_string(text_); }
 
   static std::string format(double value, int digits);
   static std::string human(uint64_t bytes);
 
  private:
-  std::string text_;
+  fmt::memory_buffer text_;
 };
 
 struct InfoContext {
@@ -63,7 +61,7 @@ struct InfoSection {
   std::string_view title;
   bool by_default = true;
   void (*write)(InfoText& text, const InfoContext& context) = nullptr;
-  bool needs_commands = false;  // ReportParts::commands
+  ReportParts parts = {};  // that `write` reads
 };
 
 // In the order in which INFO writes them.

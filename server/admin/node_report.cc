@@ -112,7 +112,7 @@ void add_node_health(Worker& worker, NodeReport& report) {
 }
 
 NodeReport report_node(Worker& caller, std::vector<WorkerReport> workers, ReportParts parts, bool tls_ports) {
-  const MemoryUse memory = memory_use();
+  const MemoryUse memory = parts.memory ? memory_use() : MemoryUse();
   NodeReport report{.name = own_node_name(caller.settings()),
                     .settings = caller.node().settings(),
                     .topology = topology_of(caller, take_from_workers(workers, &WorkerReport::statuses), tls_ports),

@@ -36,7 +36,7 @@ struct NodeReport {
   Topology topology;
   int64_t now_ms = 0;  // wall clock
   int64_t uptime_ms = 0;
-  MemoryUse memory;
+  MemoryUse memory;  // ReportParts::memory
   Figures figures;
   std::vector<ShardReport> shards;      // in the order of their workers; also the spare ones
   std::vector<JournalReport> journals;  // by worker

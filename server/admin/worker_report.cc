@@ -126,6 +126,17 @@ WorkerTroubles find_troubles(Worker& worker, const std::vector<ShardReport>& sha
 
 }  // namespace
 
+ReportParts& ReportParts::operator|=(const ReportParts& other) {
+  clients |= other.clients;
+  keys |= other.keys;
+  commands |= other.commands;
+  transactions |= other.transactions;
+  disk |= other.disk;
+  health |= other.health;
+  memory |= other.memory;
+  return *this;
+}
+
 WorkerTroubles& WorkerTroubles::operator|=(const WorkerTroubles& other) {
   is_disk_full |= other.is_disk_full;
   is_in_reserve |= other.is_in_reserve;

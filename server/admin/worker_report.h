@@ -25,6 +25,9 @@ struct ReportParts {
   bool transactions = false;  // describes every transaction
   bool disk = false;          // asks the file system for its free space
   bool health = false;        // looks up files, imports, users and peers; only worker 0 may ask for it
+  bool memory = false;        // makes the allocator add up its statistics
+
+  ReportParts& operator|=(const ReportParts& other);
 };
 
 // The shard's status is in the report's Topology.

@@ -3,6 +3,7 @@
 import pathlib
 import re
 
+from testbed.cluster import wait_until_right
 from testbed.harness import info, wait_for
 from testbed.marks import quick
 from testbed.paths import ROOT
@@ -35,6 +36,30 @@ def test_every_row_shows_once_in_its_section_and_in_the_metrics(context):
             section = row.get("section", "kStats")[1:].lower()
             assert section == "elsewhere" or row["name"] in info(client, section), row
             assert "metric" not in row or "kvstore_" + row["metric"] in shown, row
+
+
+def test_a_section_alone_has_the_figures_that_it_has_among_all(context):
+    """A section gathers only the parts of the report that it names. The others would read as zero."""
+    def nonzero(text):
+        fields = (line.partition(":") for line in text.splitlines()[1:])
+        return {name: bool(re.search("[1-9]", value)) for name, _, value in fields if name}
+
+    def differences():
+        sections = client.call("INFO", "everything").value.decode().split("\r\n\r\n")
+        for section in sections:
+            alone = client.call("INFO", section.split()[1]).value.decode()
+            yield from nonzero(section).items() ^ nonzero(alone).items()
+            yield from set(re.findall(r"keys=\d+", section)) ^ set(re.findall(r"keys=\d+", alone))
+
+    server = context.server({"shards": 2})
+    with server.connect() as client, server.connect() as subscriber, server.connect() as blocked:
+        subscriber.call("SUBSCRIBE", "news")
+        blocked.send("BLPOP", "jobs", 0)
+        client.pipeline([["SET", "a", 1], ["LPOP", "a"], ["SWAPDB", 0, 1], ["WATCH", "a"]])
+        assert not client.call("CONSISTENCY", "STRONG", "ID", "app", 1, "SET", "b", 1).is_error
+        wait_for(lambda: info(client)["blocked_clients"] == "1", "the client is blocked")
+        # A figure may leave zero between the two requests.
+        wait_until_right(lambda: list(map(str, differences())), "the sections agree")
 
 
 def test_resetstat_clears_the_counters_of_all_workers_and_shards(context):

@@ -18,7 +18,7 @@ namespace {
 
 constexpr int64_t kSurveyTimeoutMs = 2000;
 // The checks run every second, so they use no part whose cost grows with keys, clients or subscriptions.
-constexpr ReportParts kCheckedParts{.disk = true, .health = true};
+constexpr ReportParts kCheckedParts{.disk = true, .health = true, .memory = true};
 
 bool is_valid_survey_answer(std::string_view bytes) { return decode_rows(bytes).has_value(); }
 

@@ -102,8 +102,8 @@ Outcome info(Call& call) {
     return must_wait ? absl::StrReplaceAll(text.text(), {{"\nloading:0", "\nloading:1"}}) : text.text();
   };
   const auto is_replication = [](const InfoSection* section) { return same_word(section->title, "replication"); };
-  const ReportParts parts{
-      .clients = true, .keys = true, .commands = std::ranges::any_of(sections, &InfoSection::needs_commands)};
+  ReportParts parts;
+  for (const InfoSection* const section : sections) parts |= section->parts;
   auto send = report_sender(*call.session, parts, text_of, std::ranges::any_of(sections, is_replication));
   const bool only_replication = call.args.size() == 2 && same_word(call.args[1], "replication");
   only_replication ? choose_reported_role(*call.session, std::move(send)) : send(reported_role(*call.session));
@@ -128,7 +128,8 @@ constexpr CommandSpec kCommands[] = {
 }  // namespace
 
 Outcome capstan_metrics(Call& call) {
-  report_sender(*call.session, {.clients = true, .keys = true, .disk = true}, metrics_text, false)(ReportedRole::kOwn);
+  constexpr ReportParts kParts{.clients = true, .keys = true, .disk = true, .memory = true};
+  report_sender(*call.session, kParts, metrics_text, false)(ReportedRole::kOwn);
   return Outcome::kLater;
 }
 

@@ -97,9 +97,10 @@ void write_memory_stats(resp::Writer& writer, const NodeReport& report) {
 
 Outcome stats(Call& call) {
   const LaterReply later(*call.session);
-  gather_report(worker_of(*call.session), {.clients = true, .keys = true}, [later](const NodeReport& report) {
-    later.compose([&](resp::Writer& writer) { write_memory_stats(writer, report); });
-  });
+  gather_report(worker_of(*call.session), {.clients = true, .keys = true, .memory = true},
+                [later](const NodeReport& report) {
+                  later.compose([&](resp::Writer& writer) { write_memory_stats(writer, report); });
+                });
   return Outcome::kLater;
 }
 
