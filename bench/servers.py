@@ -174,8 +174,8 @@ def redis(peer, durability, *arguments, **options):
     return Server("redis", peer.binary, REDIS_DURABILITY[durability] + list(arguments), **options)
 
 
-def capstan(durability, *arguments, label="capstan", **options):
-    return Server(label, CAPSTAN, ["--appendfsync", CAPSTAN_DURABILITY[durability], *arguments], **options)
+def capstan(durability, *arguments, label="capstan", binary=CAPSTAN, **options):
+    return Server(label, binary, ["--appendfsync", CAPSTAN_DURABILITY[durability], *arguments], **options)
 
 
 class Group:
@@ -194,7 +194,7 @@ class Group:
 
 def redis_replicated(peer, durability, replicas):
     """A master, at the front, with so many replicas that are in step."""
-    master = redis(peer, durability)
+    master = redis(peer, durability, "--repl-diskless-sync-delay", "0")
     group = Group(peer.name, [master])
     for _ in range(replicas):
         group.members.append(redis(peer, durability, "--replicaof", "127.0.0.1", str(master.port)))
@@ -202,22 +202,34 @@ def redis_replicated(peer, durability, replicas):
     return group
 
 
-def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list):
+def capstan_cluster(nodes=3, *arguments, **options):
     """A cluster, its leader (of all shards, or of the first) at the front; commits are on the disks of a majority. Leaders
     have moved to where they belong, which they do some five seconds after the nodes have met."""
+    group = start_cluster(nodes, *arguments, **options)
+    wait_for_leaders([group])
+    return group
+
+
+def start_cluster(nodes, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list):
+    """A cluster that takes writes, but whose leaders may still move."""
     network = Loopback(f"n{number}" for number in range(1, nodes + 1))
     flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) + own_arguments() for name in network.names}
     kind = SoleFounder if nodes == 1 else Server
     group = Group(label, [kind(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))
                           for name in network.names])
     wait_for(lambda: all(serves(member) for member in group.members), "every node takes STRONG writes", 60)
+    return group
+
+
+def wait_for_leaders(groups):
+    """Waits until the leaders of these clusters stay where they are, and puts each cluster's first at its front."""
     leaders, since = None, time.monotonic()
     while time.monotonic() - since < 8:
-        if (now := leaders_of(group)) != leaders:
+        if (now := list(map(leaders_of, groups))) != leaders:
             leaders, since = now, time.monotonic()
         time.sleep(0.1)
-    group.front = next(member for member in group.members if member.port == leaders[0])
-    return group
+    for group, ports in zip(groups, leaders):
+        group.front = next(member for member in group.members if member.port == ports[0])
 
 
 def serves(server):
