@@ -12,30 +12,31 @@ a mean has risen by a tenth over --against.
 import argparse
 import dataclasses
 import fnmatch
+import itertools
 import os
 import pathlib
 import random
-import subprocess
 import sys
 import time
+import traceback
 
 import figures
 import peers
 import servers
 from command_costs import populations
 from command_costs.report import report
-from command_costs.results import has_risen
+from command_costs.results import Result, has_risen
 from command_costs.rows import ROWS
 from command_costs.setups import SETUPS
 from command_costs.survey import Survey
 from comparison import positive_integer, positive_number, subset_of
-from everyday_use.baseline import is_program, server_of
+from everyday_use.baseline import FAILURES, is_program, server_of
 
 SIZES = ("small", "medium", "large")
 DEFAULT_SETUPS = ["node", "strong", "local", "http"]
-# A pattern selects a row by any of these, in lower case.
-TERMS = {name: [name.lower(), *name.lower().split("/", 1), *map(str.lower, commands)]
-         for name, commands in [*((row.name, row.commands) for row in ROWS), *((name, []) for name in populations.NAMES)]}
+COMMANDS = {row.name: row.commands for row in ROWS} | {name: [] for name in populations.NAMES}
+# A pattern selects a row by its name, by either part of that, or by one of its commands.
+TERMS = {name: [term.lower() for term in (name, *name.split("/", 1), *own)] for name, own in COMMANDS.items()}
 
 
 def matching_rows(patterns: str) -> list[str]:
@@ -89,7 +90,7 @@ def parse_options() -> argparse.Namespace:
         parser.error(f"there is no server {options.server}")
     try:
         options.baseline = server_of(options.against) if options.against else None
-    except (AssertionError, RuntimeError, OSError, subprocess.SubprocessError) as failure:
+    except FAILURES as failure:
         parser.error(f"--against {options.against}: {failure}")
     return options
 
@@ -102,8 +103,17 @@ def main() -> int:
     options.out.mkdir(parents=True, exist_ok=True)
     print(f"--seed {options.seed}", file=sys.stderr)
     began = time.monotonic()
-    results = [*(Survey(options).run(options.rows) if options.rows else ()), *populations.run(options)]
-    notes = [populations.cold_keys_line(options.server)] if populations.COLD_KEYS in options.populations else []
+    results: list[Result] = []
+    notes, is_complete = [], True
+    try:
+        for result in itertools.chain(Survey(options).run(options.rows) if options.rows else (),
+                                      populations.run(options)):
+            results.append(result)
+        if populations.COLD_KEYS in options.populations:
+            notes.append(populations.cold_keys_line(options.server))
+    except (*FAILURES, servers.ReplyError, KeyboardInterrupt) as failure:
+        traceback.print_exc()
+        notes, is_complete = [f"**The run ended early: {failure!r}**"], False
     others = [peer.name for peer in options.peers] + ([options.against] if options.against else [])
     heading = "\n\n".join([f"# Commands, beside {', '.join(others)}",
                            f"{servers.machine()}; seed {options.seed}; {time.monotonic() - began:.0f} s.", *notes])
@@ -111,7 +121,7 @@ def main() -> int:
     (options.out / "commands.md").write_text(report(heading, results), encoding="utf-8")
     figures.save(options.out, "commands", [{**dataclasses.asdict(result), "ratio": result.ratio} for result in results])
     has_slowed = any(has_risen(result for result in results if result.setup == name) for name in options.setups)
-    return int(has_slowed or any(result.problems for result in results))
+    return int(has_slowed or not is_complete or any(result.problems for result in results))
 
 
 if __name__ == "__main__":

@@ -16,23 +16,18 @@ import json
 import math
 import os
 import pathlib
-import subprocess
 import sys
 import tempfile
 import time
 
 import servers
-from everyday_use.baseline import LATEST_RELEASE, is_program, server_of
+from everyday_use.baseline import FAILURES, LATEST_RELEASE, is_program, server_of
 from everyday_use.judge import Result
 from everyday_use.measure import Settings, measure, schedule
 from everyday_use.report import report
 from everyday_use.rows import ROWS, Row
-from testbed.harness import Skip
-from testbed.resp import Closed, Malformed
 
 DEFAULT_ROUNDS = 3
-# The testbed reports a failed start or a missed deadline as an AssertionError.
-FAILURES = (AssertionError, RuntimeError, OSError, subprocess.SubprocessError, Closed, Malformed, Skip)
 
 
 def seconds(text: str) -> float:

@@ -25,6 +25,7 @@ class Settings(NamedTuple):
 @dataclasses.dataclass
 class Sample:
     cost_us: float | None = None
+    flush_us: float = 0  # a part of the cost
     values: list[bytes] | None = None  # of the first replies, if they are compared
     error: str | None = None
 
@@ -42,19 +43,19 @@ class Run:
     def sample(self) -> Sample:
         target = self._target
         try:
-            target.begin_row()
+            target.begin_row(self._row)
             with target.configured(self._row.settings):
                 self._load()
                 began = target.cpu_s()
                 first = b"".join(map(target.client.send, self._prepare(1 if self._row.job else 2)))
-                cost_us = self._cost_us(target.cpu_s() - began) if self._settings.sample_s else None
+                sample = self._timed(target.cpu_s() - began) if self._settings.sample_s else Sample()
         except servers.ReplyError as error:
             target.fill = None
             target.reconnect()  # a transaction may be open
             return Sample(error=str(error))
-        if not replies.is_compared(self._row):
-            return Sample(cost_us)
-        return Sample(cost_us, replies.comparable(target.client.protocol.values(first)))
+        if replies.is_compared(self._row):
+            sample.values = replies.comparable(target.client.protocol.values(first))
+        return sample
 
     def _load(self) -> None:
         target, row, fill = self._target, self._row, self._case.fill
@@ -63,8 +64,8 @@ class Run:
                 target.load_siblings([fill, dataclasses.replace(fill, writer=1)])
             else:
                 target.load(fill)
-            if self._settings.sample_s and not self._writes:
-                target.flush()
+            if self._settings.sample_s:
+                target.finish_writes(flushes=not self._writes or row.growth_only)  # other writers flush later
         # Targets run different numbers of operations, so after writes their replies are no longer comparable.
         target.fill = None if self._writes and not row.growth_only else fill
         if row.ask:
@@ -79,7 +80,7 @@ class Run:
         numbers = range(self._sent, self._sent + count)
         self._sent += count
         self._target.loader.send_all(self._workload.preparation(numbers, self._constants))
-        return self._workload.pipelines(self._target.client.protocol, numbers, self._constants)
+        return self._workload.pipelines(self._target.client, numbers, self._constants)
 
     def _count(self, first_cpu_s: float) -> int:
         """Warms the target up, and returns the number of operations that take the sample's time with preparation."""
@@ -95,22 +96,24 @@ class Run:
             return length * max(1, min(count // length, 10))
         return count if count < length else count - count % length
 
-    def _cost_us(self, first_cpu_s: float) -> float:
-        target = self._target
+    def _timed(self, first_cpu_s: float) -> Sample:
+        target, flushes = self._target, not self._row.growth_only
         count = self._count(first_cpu_s)
         pipelines = self._prepare(count)
+        replicate_overhead_s = flush_overhead_s = flush_s = 0.0
         if self._writes:
+            replicate_overhead_s, flush_overhead_s = target.overheads_s
             self._wait_for_expiry()
-            target.flush()
-        overhead_s = target.flush_overhead_s()
+            target.finish_writes(flushes)
         began = target.cpu_s()
         target.client.send_all(pipelines)
         self._wait_for_expiry()
-        cpu_s = target.cpu_s() - began
+        ended = target.cpu_s()
         if self._writes:
-            target.flush()
-            cpu_s = max(cpu_s, target.cpu_s() - began - overhead_s)
-        return max(cpu_s, 1e-6) / count * 1e6
+            replicated, flushed = target.finish_writes(flushes)
+            ended = max(ended, replicated - replicate_overhead_s)
+            flush_s = max(0, flushed - replicated - flush_overhead_s)
+        return Sample((max(ended - began, 1e-6) + flush_s) / count * 1e6, flush_s / count * 1e6)
 
     def _wait_for_expiry(self) -> None:
         if self._row.expires:

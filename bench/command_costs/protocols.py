@@ -6,15 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from command_costs.contents import Column, Commands
-from testbed.resp import encode
 
-END = "end-of-the-pipeline"
 NULL = b"(null)"
 
 
 class Resp:
-    end_request = encode("ECHO", END)
-    end_reply = END.encode() + b"\r\n"
     _ERROR = re.compile(rb"\r\n-([A-Z]{3,}[^\r]*)")
 
     @staticmethod
@@ -86,8 +82,6 @@ def _scalars(result: Any) -> Iterator[bytes]:
 class Http:
     """Sends a plain GET or SET to /kv, a transaction of these to /batch, and all other operations to /command."""
 
-    end_request = _request("POST", "/command", {"command": ["ECHO", END]})
-    end_reply = END.encode() + b'"}\n'
     _ERROR = re.compile(rb'"\$?error":"([^"]*)')
 
     def requests(self, commands: Commands) -> list[bytes]:
@@ -112,8 +106,8 @@ class Http:
         return replies[replies.rfind(b"{", 0, found.start()):found.end()].decode(errors="replace") if found else None
 
     def values(self, replies: bytes) -> Iterator[bytes]:
-        for response in replies.split(b"HTTP/1.1 200 ")[1:]:
-            body = json.loads(response.partition(b"\r\n\r\n")[2])
+        """Takes the bodies of responses, which are one line each."""
+        for body in map(json.loads, replies.splitlines()):
             for result in body.get("results", [body]):
                 yield from _scalars(result["result"] if "result" in result else result["value"])
 

@@ -27,19 +27,24 @@ def _grouped(results: Iterable[Result], key: Callable[[Result], str]) -> dict[st
 
 
 def _rows(title: str, results: Sequence[Result], has_baseline: bool) -> list[str]:
-    head = ["row", "setup", "size", "CPU µs", "reference", "ratio", "baseline", "change"][:8 if has_baseline else 6]
+    head = ["row", "setup", "size", "CPU µs", "of that, flush", "reference", "ratio"]
+    head += ["baseline", "change"] * has_baseline
     return _table(title, head, ([
         result.row, result.setup, f"{result.size:,} {result.unit}",
-        *map(_figure, (result.cost, min(result.references.values(), default=None), result.ratio, result.baseline,
-                       result.change))][:len(head)] for result in results))
+        *map(_figure, (result.cost, result.flush or None, min(result.references.values(), default=None), result.ratio,
+                       result.baseline, result.change))][:len(head)] for result in results))
+
+
+def _costs(series: Sequence[Result]) -> str:
+    costs = [f"{result.size:,}: {_figure(result.cost - result.flush)}" for result in series if result.cost]
+    return "; ".join(costs + ["too slow for more"] * series[-1].too_slow)
 
 
 def _growing(results: Sequence[Result]) -> list[str]:
     flagged = filter(grows, _grouped(results, lambda result: f"{result.setup} {result.row}").values())
-    return _table("Costs that grow faster than their job", ["row", "setup", "size: CPU µs", "growth"], (
-        [series[0].row, series[0].setup,
-         "; ".join(f"{result.size:,}: {_figure(result.cost)}" for result in series) + "; too slow for more"
-         * series[-1].too_slow, _figure(growth(series))] for series in sorted(flagged, key=growth, reverse=True)), 3)
+    return _table("Costs that grow faster than their job", ["row", "setup", "size: CPU µs without the flush", "growth"], (
+        [series[0].row, series[0].setup, _costs(series), _figure(growth(series))]
+        for series in sorted(flagged, key=growth, reverse=True)), 3)
 
 
 def _means(setups: dict[str, list[Result]], has_baseline: bool) -> list[str]:
@@ -66,6 +71,7 @@ def report(heading: str, results: Sequence[Result], most_rows: int | None = None
     changed = sorted((result for result in results if result.change), key=lambda result: -(result.change or 0))
     lines += _rows("Largest rises over the baseline", changed[:most_rows], has_baseline)
     lines += _growing(results) + _means(setups, has_baseline)
-    lines += _table("Errors and different replies", ["row", "setup", "problem", "size"], (
-        [result.row, result.setup, problem, f"{result.size:,}"] for result in results for problem in result.problems), 3)
+    problems = ([result.row, result.setup, problem, f"{result.size:,}"]
+                for result in results for problem in result.problems)
+    lines += _table("Errors and different replies", ["row", "setup", "problem", "size"], problems, 3)
     return "\n".join(lines)

@@ -17,6 +17,7 @@ class Result:
     job: int = 0
     growth_only: bool = False
     cost: float | None = None
+    flush: float = 0  # a part of the cost
     baseline: float | None = None
     references: dict[str, float] = dataclasses.field(default_factory=dict)
     problems: list[str] = dataclasses.field(default_factory=list)
@@ -46,8 +47,11 @@ def has_risen(results: Iterable[Result]) -> bool:
 
 
 def growth(series: Sequence[Result]) -> float:
-    """How much more the largest size costs than the cheapest one, for the same amount of work."""
-    costs = [result.cost / result.size ** result.job for result in series if result.cost]
+    """How much more the largest size costs than the cheapest one, for the same amount of work.
+
+    The flush is left out, because a sample changes more different rows of a large value than of a small one.
+    """
+    costs = [(result.cost - result.flush) / result.size ** result.job for result in series if result.cost]
     return costs[-1] / min(costs) if costs else 1
 
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import servers
-from command_costs.targets import Cluster, HttpNode, Node, Peer, Target
+from command_costs.targets import Cluster, Node, Peer, Target, UnpipelinedNode
 from testbed.harness import free_port
 
 
@@ -19,14 +19,14 @@ SETUPS = {
     "node": Setup("one node, over the faster peer"),
     "strong": Setup("STRONG through a follower, over a master with two replicas", "STRONG"),
     "local": Setup("LOCAL through a follower, over a master with two replicas", "LOCAL"),
-    "http": Setup("HTTP, over RESP", is_http=True),
+    "http": Setup("HTTP, over RESP, both without pipelines", is_http=True),
     "eventual": Setup("EVENTUAL through a follower, over a master with two replicas", "EVENTUAL"),
 }
 
 
 @dataclasses.dataclass
 class Sides:
-    """The targets of one setup. Setups share targets, which then run each row once."""
+    """The targets of one setup. The clusters share their peers, which then run each row once."""
     current: Target
     baseline: Target | None  # the build that --against names
     references: list[Target]
@@ -41,37 +41,40 @@ def start_capstan(setup: Setup, label: str, binary: str, arguments: Sequence[str
 class Starter:
     def __init__(self, options: argparse.Namespace) -> None:
         self._options = options
-        self._targets: dict[str, Target] = {}
+        self._clusters: list[Cluster] = []
+        self._started_peers: dict[int, list[Target]] = {}  # by the number of replicas
 
     def start(self) -> dict[str, Sides]:
         sides = {name: self._sides(name) for name in self._options.setups}
-        clusters = [target for target in self._targets.values() if isinstance(target, Cluster)]
-        if clusters:
-            servers.wait_for_leaders([cluster.group for cluster in clusters])
-        for cluster in clusters:
+        if self._clusters:
+            servers.wait_for_leaders([cluster.group for cluster in self._clusters])
+        for cluster in self._clusters:
             cluster.reconnect()
         return sides
 
     def _sides(self, name: str) -> Sides:
         options, setup = self._options, SETUPS[name]
-        current = self._capstan(name, name, options.server)
-        baseline = self._capstan(name, f"baseline {name}", options.baseline) if options.baseline else None
+        current = self._capstan(setup, name, options.server)
+        baseline = self._capstan(setup, f"baseline {name}", options.baseline) if options.baseline else None
         if setup.is_http:
-            return Sides(current, baseline, [self._capstan("node", "node", options.server)])
+            resp = UnpipelinedNode("RESP", start_capstan(setup, "resp", options.server, options.arguments), None)
+            return Sides(current, baseline, [resp])
         return Sides(current, baseline, self._peers(2 if setup.level else 0))
 
-    def _capstan(self, name: str, label: str, binary: str) -> Target:
-        if label not in self._targets:
-            setup, port = SETUPS[name], free_port()
-            arguments = [*self._options.arguments, *(["--http-port", str(port)] if setup.is_http else [])]
-            group = start_capstan(setup, label, binary, arguments)
-            self._targets[label] = (Cluster(label, group, setup.level) if setup.level else
-                                    HttpNode(label, group, port) if setup.is_http else Node(label, group))
-        return self._targets[label]
+    def _capstan(self, setup: Setup, label: str, binary: str) -> Target:
+        arguments = self._options.arguments
+        if setup.is_http:
+            port = free_port()
+            group = start_capstan(setup, label, binary, [*arguments, "--http-port", str(port)])
+            return UnpipelinedNode(label, group, port)
+        group = start_capstan(setup, label, binary, arguments)
+        if not setup.level:
+            return Node(label, group)
+        self._clusters.append(Cluster(label, group, setup.level))
+        return self._clusters[-1]
 
     def _peers(self, replicas: int) -> list[Target]:
-        labels = [peer.name + (" with replicas" if replicas else "") for peer in self._options.peers]
-        for label, peer in zip(labels, self._options.peers):
-            if label not in self._targets:
-                self._targets[label] = Peer(label, servers.redis_replicated(peer, "everysec", replicas))
-        return [self._targets[label] for label in labels]
+        if replicas not in self._started_peers:
+            self._started_peers[replicas] = [Peer(peer.name, servers.redis_replicated(peer, "everysec", replicas))
+                                             for peer in self._options.peers]
+        return self._started_peers[replicas]

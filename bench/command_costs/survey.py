@@ -91,7 +91,7 @@ class Survey:
         sides: Sides = self._sides[name]
         ours = samples[sides.current]
         result = Result(name, row.name, size, (row.lengths or row.data.sizes).unit, row.job, row.growth_only,
-                        ours.cost_us)
+                        ours.cost_us, ours.flush_us)
         if ours.error:
             result.problems.append(ours.error)
         if ours.error or row.growth_only:

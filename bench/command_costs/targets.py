@@ -1,14 +1,18 @@
 """A target is a group of servers with the client that loads it. The classes differ in how they flush."""
 import contextlib
+import functools
 import statistics
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 import servers
-from command_costs.client import Client
-from command_costs.protocols import HTTP, RESP
+from command_costs.client import Client, HttpClient, OperationClient, PipelineClient
+from command_costs.model import Row
+from command_costs.templates import parse
 from command_costs.workload import Fill
 from testbed.harness import wait_for
+from testbed.resp import encode
 
 TIMEOUT = "TIMEOUT 60000"
 SPARE_DATABASE = 15  # for the writes of barriers, which rows must not see
@@ -19,14 +23,14 @@ class Target:
     def __init__(self, label: str, group: servers.Group) -> None:
         self.label, self.group = label, group
         self.fill: Fill | None = None  # the data that it has, unless a row has changed it
-        self._flush_overhead_s: float | None = None
         self.connect()
 
     def connect(self) -> None:
-        self._controls = {member: Client(member.port) for member in self.group.members}
+        self._controls = {member: PipelineClient(member.port) for member in self.group.members}
         for control in self._controls.values():
             control.call(f"SELECT {SPARE_DATABASE}")
-        self.client = self.loader = Client(self.group.front.port)
+        self.loader = PipelineClient(self.group.front.port)  # for the commands that are not timed
+        self.client: Client = self.loader
 
     def disconnect(self) -> None:
         for client in (self.client, self.loader, *self._controls.values()):
@@ -36,27 +40,41 @@ class Target:
         self.disconnect()
         self.connect()
 
-    def begin_row(self) -> None:
+    def begin_row(self, row: Row) -> None:
         """Puts the target into the state in which every row begins, apart from its data."""
 
+    def replicate(self) -> None:
+        """Waits until all members have applied the writes so far."""
+
     def flush(self) -> None:
-        """Finishes the work that earlier writes have left on any member."""
+        """Makes all members store the writes that they have applied."""
         raise NotImplementedError
+
+    def _call_all(self, *commands: str) -> None:
+        """The members wait for the disk at the same time."""
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda control: control.call(*commands), self._controls.values()))
 
     def cpu_s(self) -> float:
         time.sleep(0.0005)  # the clock of a thread that is still running lags behind
         return float(self.group.cpu_s())
 
-    def flush_overhead_s(self) -> float:
-        """The CPU time of a flush after a single write. In real use, far more writes share it than in a sample."""
-        if self._flush_overhead_s is None:
-            costs = []
-            for _ in range(9):
-                before = self.cpu_s()
-                self.flush()
-                costs.append(self.cpu_s() - before)
-            self._flush_overhead_s = statistics.median(costs)
-        return self._flush_overhead_s
+    def finish_writes(self, flushes: bool = True) -> tuple[float, float]:
+        """Returns the CPU clock after the replication, and after the flush."""
+        self.replicate()
+        replicated_s = self.cpu_s()
+        if not flushes:
+            return replicated_s, replicated_s
+        self.flush()
+        return replicated_s, self.cpu_s()
+
+    @functools.cached_property
+    def overheads_s(self) -> tuple[float, float]:
+        """The CPU time of replicate() and of flush() without other writes. A short sample must not pay for it."""
+        self.finish_writes()
+        clocks = [(self.cpu_s(), *self.finish_writes()) for _ in range(7)]
+        return (statistics.median(replicated - began for began, replicated, _ in clocks),
+                statistics.median(flushed - replicated for _, replicated, flushed in clocks))
 
     def load(self, fill: Fill) -> None:
         self.loader.call("FLUSHALL")
@@ -82,18 +100,18 @@ class Node(Target):
         self._controls[self.group.front].call("INCR barrier", "SAVE")
 
 
-class HttpNode(Node):
-    def __init__(self, label: str, group: servers.Group, http_port: int) -> None:
+class UnpipelinedNode(Node):
+    """Capstan alone, with one operation in each round trip. It uses HTTP if it has a port for that."""
+
+    def __init__(self, label: str, group: servers.Group, http_port: int | None) -> None:
         self._http_port = http_port
         super().__init__(label, group)
 
-    def connect(self) -> None:
-        super().connect()
-        self.client = Client(self._http_port, HTTP)
-
-    def begin_row(self) -> None:
-        self.client.close()  # the server closes a connection that has been idle for `http-timeout`
-        self.client = Client(self._http_port, HTTP)
+    def begin_row(self, row: Row) -> None:
+        if self.client is not self.loader:
+            self.client.close()
+        self.client = (HttpClient(self._http_port) if self._http_port else
+                       OperationClient(self.group.front.port, len(parse(row.operation))))
 
 
 class Cluster(Target):
@@ -107,16 +125,18 @@ class Cluster(Target):
         leader = servers.leaders_of(self.group)[0]
         self.group.front = next(member for member in self.group.members if member.port != leader)
         super().connect()
-        self.client.call(f"CONSISTENCY {self._level} {TIMEOUT}")
+        self.loader.call(f"CONSISTENCY {self._level} {TIMEOUT}")
 
-    def begin_row(self) -> None:
+    def begin_row(self, row: Row) -> None:
         if servers.leaders_of(self.group)[0] == self.group.front.port:
             self.reconnect()
 
-    def flush(self) -> None:
+    def replicate(self) -> None:
         self._wait_for_weak_writes(self.group.front)
-        for control in self._controls.values():
-            control.call(f"CONSISTENCY STRONG {TIMEOUT} EXISTS nothing", "SAVE")  # the read waits for the Raft log
+        self._call_all(f"CONSISTENCY STRONG {TIMEOUT} EXISTS nothing")  # a read waits for the Raft log
+
+    def flush(self) -> None:
+        self._call_all("SAVE")
 
     def _wait_for_weak_writes(self, writer: servers.Server) -> None:
         self._controls[writer].call(f"CONSISTENCY EVENTUAL W ALL {TIMEOUT} SET barrier 1")
@@ -131,19 +151,18 @@ class Cluster(Target):
             self.loader.call(f"CONSISTENCY STRONG {TIMEOUT}")
             super().load(fill)
             self.loader.call(f"CONSISTENCY {self._level} {TIMEOUT}")
-        self._wait_for_weak_writes(self.group.front)
 
     def load_siblings(self, fills: Sequence[Fill]) -> None:
         """Writes each fill on another node, while all other nodes are stopped."""
         members = self.group.members
         self.loader.call("FLUSHALL")
-        self.flush()
+        self.replicate()
         self.disconnect()
         for member in members:
             member.stop()
         for writer, fill in zip(members, fills):
             writer.start()
-            with contextlib.closing(Client(writer.port)) as client:
+            with contextlib.closing(PipelineClient(writer.port)) as client:
                 client.call(f"CONSISTENCY LOCAL {TIMEOUT}")
                 client.send_all(fill.pipelines())
             writer.stop()
@@ -158,27 +177,28 @@ class Cluster(Target):
 class Peer(Target):
     """Redis or Valkey, alone or with replicas."""
 
-    def begin_row(self) -> None:
+    def begin_row(self, row: Row) -> None:
         """Keeps a row from paying for the rewrite of a file that earlier rows have filled."""
         if int(self._persistence(self.group.front)["aof_current_size"]) > LEFTOVER_AOF_BYTES:
             self.loader.call("FLUSHALL")
             self.fill = None
-            self.flush()
-            for control in self._controls.values():
-                control.call("BGREWRITEAOF")
+            self.replicate()
+            self._wait_for_rewrites()
+            self._call_all("BGREWRITEAOF")
             self._wait_for_rewrites()
 
     def flush(self) -> None:
         """Brings the next sync of the append-only file forward, which `everysec` might start after the sample."""
-        for control in self._controls.values():
-            control.call("CONFIG SET appendfsync always")
-        self._controls[self.group.front].call("INCR barrier", f"WAIT {len(self._controls) - 1} 60000")
-        for control in self._controls.values():
-            control.call("CONFIG SET appendfsync everysec")
+        self._call_all("CONFIG SET appendfsync always")
+        self.replicate()
+        self._call_all("CONFIG SET appendfsync everysec")
         self._wait_for_rewrites()
 
+    def replicate(self) -> None:
+        self._controls[self.group.front].call("INCR barrier", f"WAIT {len(self._controls) - 1} 60000")
+
     def _persistence(self, member: servers.Server) -> dict[str, str]:
-        lines = self._controls[member].send(RESP.requests([[["INFO"], ["persistence"]]])[0]).decode().splitlines()
+        lines = self._controls[member].send(encode("INFO", "persistence")).decode().splitlines()
         return dict(line.split(":", 1) for line in lines if ":" in line)
 
     def _wait_for_rewrites(self) -> None:

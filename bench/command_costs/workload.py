@@ -3,7 +3,7 @@ import dataclasses
 import functools
 from collections.abc import Mapping
 
-from command_costs.client import pipelines
+from command_costs.client import Client, pipelines
 from command_costs.contents import Contents, Draw
 from command_costs.model import Data, Each, Row
 from command_costs.protocols import RESP, Protocol
@@ -69,9 +69,9 @@ class Workload:
         before = self.case.row.before
         return list(pipelines(self._requests(before, RESP, numbers, constants), PIPELINE_LENGTH)) if before else []
 
-    def pipelines(self, protocol: Protocol, numbers: range, constants: Mapping[str, str]) -> list[bytes]:
-        row = self.case.row
-        batches = pipelines(self._requests(row.operation, protocol, numbers, constants), self.case.pipeline_length)
+    def pipelines(self, client: Client, numbers: range, constants: Mapping[str, str]) -> list[bytes]:
+        row, length = self.case.row, self.case.pipeline_length if client.is_pipelining else 1
+        batches = pipelines(self._requests(row.operation, client.protocol, numbers, constants), length)
         return [encode("MULTI") + batch + encode("EXEC") if row.in_multi else batch for batch in batches]
 
     def _requests(self, template: str, protocol: Protocol, numbers: range, constants: Mapping[str, str]) -> list[bytes]:

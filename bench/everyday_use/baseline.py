@@ -3,10 +3,14 @@ import os
 import subprocess
 import sys
 
+from testbed.harness import Skip
 from testbed.paths import ROOT
 from testbed.releases.released_server import RELEASES, compile_release, released_server, variable_of
+from testbed.resp import Closed, Malformed
 
 LATEST_RELEASE = list(RELEASES)[-1]
+# The testbed reports a failed start or a missed deadline as an AssertionError.
+FAILURES = (AssertionError, RuntimeError, OSError, subprocess.SubprocessError, Closed, Malformed, Skip)
 
 
 def is_program(path: str) -> bool:

@@ -46,6 +46,6 @@ WEEK = Data(VISITORS.only((50, 150), (4000, 5000))._replace(total=2000),
 
 HYPERLOGLOGS = [
     *on(HYPERLOGLOG, "PFADD {k} new{u}", "PFCOUNT {k}", "PFADD {k} new{u}; PFCOUNT {k}"),
-    Row("PFCOUNT [7: {k}:{j}]", WEEK, label="PFCOUNT of seven keys"),
-    Row("PFMERGE {k}:week [7: {k}:{j}]", WEEK),
+    Row("PFCOUNT [7: {k}:{j}]", WEEK, LINEAR, "PFCOUNT of seven keys"),
+    Row("PFMERGE {k}:week [7: {k}:{j}]", WEEK, LINEAR),
 ]
