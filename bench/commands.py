@@ -3,7 +3,8 @@
 
 A row is an operation of one or more commands. It runs pipelined at up to three sizes, which each run draws anew. Its
 cost is the CPU time of all threads and children of the servers, with the flush of its writes. Its ratio is that cost
-over the faster peer's at `appendfsync everysec`, and for HTTP over Capstan's with RESP.
+over the faster peer's at `appendfsync everysec`, and for HTTP over Capstan's with RESP, both without
+pipelines.
 
 Prints the worst rows, the rows whose cost grows faster than their job, and the geometric means. Writes all rows to
 commands.md and commands.figures.json in --out. The status is 1 if a reply is an error or differs from a peer's, or if
@@ -34,9 +35,10 @@ from everyday_use.baseline import FAILURES, is_program, server_of
 
 SIZES = ("small", "medium", "large")
 DEFAULT_SETUPS = ["node", "strong", "local", "http"]
-COMMANDS = {row.name: row.commands for row in ROWS} | {name: [] for name in populations.NAMES}
+COMMANDS = {row.name: row.commands for row in ROWS}
 # A pattern selects a row by its name, by either part of that, or by one of its commands.
-TERMS = {name: [term.lower() for term in (name, *name.split("/", 1), *own)] for name, own in COMMANDS.items()}
+TERMS = {name: [term.lower() for term in (name, *name.split("/", 1), *COMMANDS.get(name, ()))]
+         for name in [*COMMANDS, *populations.NAMES]}
 
 
 def matching_rows(patterns: str) -> list[str]:

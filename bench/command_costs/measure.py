@@ -48,7 +48,7 @@ class Run:
                 self._load()
                 began = target.cpu_s()
                 first = b"".join(map(target.client.send, self._prepare(1 if self._row.job else 2)))
-                sample = self._timed(target.cpu_s() - began) if self._settings.sample_s else Sample()
+                sample = self._measure(target.cpu_s() - began) if self._settings.sample_s else Sample()
         except servers.ReplyError as error:
             target.fill = None
             target.reconnect()  # a transaction may be open
@@ -82,23 +82,35 @@ class Run:
         self._target.loader.send_all(self._workload.preparation(numbers, self._constants))
         return self._workload.pipelines(self._target.client, numbers, self._constants)
 
-    def _count(self, first_cpu_s: float) -> int:
-        """Warms the target up, and returns the number of operations that take the sample's time with preparation."""
-        target, length = self._target, self._case.pipeline_length
-        sample_s = self._settings.sample_s * math.sqrt(len(target.group.members))
-        count, cpu_s = self._sent, first_cpu_s
-        while cpu_s < sample_s / 4 and count < length:
-            count, began = min(length, count * 10), target.cpu_s()
-            target.client.send_all(self._prepare(count))
-            cpu_s = target.cpu_s() - began
-        count = math.ceil(min(count * sample_s / max(cpu_s, 1e-6), self._settings.sample_s * MOST_OPERATIONS_PER_CPU_S))
+    def _count(self, wanted: float) -> int:
+        """Rounds a number of operations to whole pipelines, within its limits."""
+        length = self._case.pipeline_length
+        count = math.ceil(min(wanted, self._settings.sample_s * MOST_OPERATIONS_PER_CPU_S))
         if self._row.lengths:
             return length * max(1, min(count // length, 10))
         return count if count < length else count - count % length
 
-    def _timed(self, first_cpu_s: float) -> Sample:
+    def _measure(self, first_cpu_s: float) -> Sample:
+        """Warms the target up, and then times as many operations as take the sample's time with their preparation."""
+        target, length = self._target, self._case.pipeline_length
+        sample_s = self._settings.sample_s * math.sqrt(len(target.group.members))
+        count, cpu_s = self._sent, first_cpu_s
+        while cpu_s < sample_s / 3 and count < length:
+            count, began = min(length, count * 10), target.cpu_s()
+            target.client.send_all(self._prepare(count))
+            cpu_s = target.cpu_s() - began
+        count = self._count(count * sample_s / max(cpu_s, 1e-6))
+        work_s, flush_s = self._time(count)
+        # Work that a fill left behind can mislead the warm-up, and a flush of few writes is unusually costly.
+        is_short = work_s < sample_s / 4 and not self._row.before or flush_s > work_s and work_s < sample_s * 4
+        if is_short and self._count(count * 4) > count:
+            count = self._count(count * 4)
+            work_s, flush_s = self._time(count)
+        return Sample((work_s + flush_s) / count * 1e6, flush_s / count * 1e6)
+
+    def _time(self, count: int) -> tuple[float, float]:
+        """Returns the CPU time of the next operations, and that of their flush."""
         target, flushes = self._target, not self._row.growth_only
-        count = self._count(first_cpu_s)
         pipelines = self._prepare(count)
         replicate_overhead_s = flush_overhead_s = flush_s = 0.0
         if self._writes:
@@ -113,7 +125,7 @@ class Run:
             replicated, flushed = target.finish_writes(flushes)
             ended = max(ended, replicated - replicate_overhead_s)
             flush_s = max(0, flushed - replicated - flush_overhead_s)
-        return Sample((max(ended - began, 1e-6) + flush_s) / count * 1e6, flush_s / count * 1e6)
+        return max(ended - began, 1e-6), flush_s
 
     def _wait_for_expiry(self) -> None:
         if self._row.expires:

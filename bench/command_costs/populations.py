@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 import servers
 from command_costs.results import Result
 from command_costs.setups import SETUPS, start_capstan
-from command_costs.templates import CONTAINERS
+from command_costs.templates import command_names
 from testbed.workloads.populations import POPULATIONS, Site
 
 ROUNDS = 30
@@ -42,8 +42,8 @@ def _result(setup: str, name: str, group: servers.Group, site: Site, case: str, 
         before = group.cpu_s()
         commands = site.run(case, size, ROUNDS)
         costs.append((group.cpu_s() - before) / commands * 1e6)
-    names = (" ".join(words[:2 if words[0] in CONTAINERS else 1]) for words in map(str.split, case.split("; ")))
-    return Result(setup, f"{name}: {', '.join(names)}", size, "members", growth_only=True, cost=min(costs))
+    row = f"{name}: {', '.join(command_names(case))}"
+    return Result(setup, row, size, "members", growth_only=True, cost=min(costs))
 
 
 def _measure(setup: str, name: str, options: argparse.Namespace) -> Iterator[Result]:

@@ -31,8 +31,8 @@ def _rows(title: str, results: Sequence[Result], has_baseline: bool) -> list[str
     head += ["baseline", "change"] * has_baseline
     return _table(title, head, ([
         result.row, result.setup, f"{result.size:,} {result.unit}",
-        *map(_figure, (result.cost, result.flush or None, min(result.references.values(), default=None), result.ratio,
-                       result.baseline, result.change))][:len(head)] for result in results))
+        *map(_figure, (result.cost, result.flush or None, result.reference, result.ratio, result.baseline,
+                       result.change))][:len(head)] for result in results))
 
 
 def _costs(series: Sequence[Result]) -> str:

@@ -24,8 +24,12 @@ class Result:
     too_slow: bool = False  # larger sizes were left out
 
     @property
+    def reference(self) -> float | None:
+        return min(self.references.values(), default=None)
+
+    @property
     def ratio(self) -> float | None:
-        return self.cost / min(self.references.values()) if self.cost and self.references else None
+        return self.cost / self.reference if self.cost and self.reference else None
 
     @property
     def change(self) -> float | None:

@@ -1,7 +1,7 @@
 """Things that a server can have many of, and commands whose cost must not depend on their number.
 
-`bench scaling` prints the costs, and the suite `scaling` checks that they stay flat. Commands are inline. In a case,
-{r} is the number of a random member of the population, and {u} a new number.
+`bench commands --deep` prints the costs, and the suite `scaling` checks that they stay flat. Commands are inline. In a
+case, {r} is the number of a random member of the population, and {u} a new number.
 """
 
 import hashlib
