@@ -17,9 +17,9 @@ import itertools
 import os
 import pathlib
 import random
+import signal
 import sys
 import time
-import traceback
 
 import figures
 import peers
@@ -86,7 +86,7 @@ def parse_options() -> argparse.Namespace:
     if not options.rows and not options.populations:
         parser.error("no row is left; some run only with --deep")
     options.setups = options.setups or (list(SETUPS) if options.deep else DEFAULT_SETUPS)
-    options.arguments = [word for name, value in options.set for word in ("--" + name, value)]
+    options.arguments = [word for name, value in options.set for word in ("--" + name, *(value.split() or [value]))]
     options.server = os.path.abspath(options.server)
     if not options.list and not is_program(options.server):
         parser.error(f"there is no server {options.server}")
@@ -114,8 +114,8 @@ def main() -> int:
         if populations.COLD_KEYS in options.populations:
             notes.append(populations.cold_keys_line(options.server))
     except (*FAILURES, servers.ReplyError, KeyboardInterrupt) as failure:
-        traceback.print_exc()
-        notes, is_complete = [f"**The run ended early: {failure!r}**"], False
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # a second interrupt must not lose the results so far
+        notes, is_complete = [f"**The run ended early:** {type(failure).__name__} {failure}"], False
     others = [peer.name for peer in options.peers] + ([options.against] if options.against else [])
     heading = "\n\n".join([f"# Commands, beside {', '.join(others)}",
                            f"{servers.machine()}; seed {options.seed}; {time.monotonic() - began:.0f} s.", *notes])

@@ -14,6 +14,7 @@ from command_costs.rows import IDLE
 from command_costs.setups import SETUPS, Sides, Starter
 from command_costs.targets import Target
 from command_costs.workload import Case, Fill, Workload
+from everyday_use.baseline import FAILURES
 
 MOST_ELEMENTS = 40_000  # without --deep, larger fills are compared only on one node, because they take most of the time
 GIVE_UP_US = 300_000  # for one operation or long pipeline; the next size might take minutes
@@ -26,7 +27,8 @@ def plan(rows: Sequence[Row], options: argparse.Namespace, writers: frozenset[st
     for row in rows:
         sizes = row.data.sizes.draw(contents.generator(row.data))
         lengths = row.lengths.draw(contents.generator(row.name)) if row.lengths else []
-        pairs = [(sizes[0], length) for length in lengths] or list(zip(sizes, sizes))
+        batch_size = min(sizes[0], 400) if options.check else sizes[0]
+        pairs = [(batch_size, length) for length in lengths] or list(zip(sizes, sizes))
         chosen = {"small": pairs[:1], "medium": pairs[1:-1] or pairs[:1], "large": pairs[-1:]}
         for size, shown in sorted({pair for name in options.sizes for pair in chosen[name]}):
             fill = Fill(contents, row.data, size, min(row.data.sizes.keys(size), 2 if options.check else sys.maxsize))
@@ -77,7 +79,10 @@ class Survey:
         setups = [name for name in self._sides if self._applies(name, case)]
         targets = self._targets(row, setups)
         case.fill.contents.generator(row.name, case.size).shuffle(targets)  # neither build always runs first
-        samples = {target: Run(target, workload, self._settings).sample() for target in targets}
+        try:
+            samples = {target: Run(target, workload, self._settings).sample() for target in targets}
+        except FAILURES as failure:
+            raise RuntimeError(f"in {row.name} at size {case.size}: {failure!r}") from failure
         for name in setups:
             current, series = self._sides[name].current, self._series[name, row.name]
             if name != "node" and name != "strong" and replies.NOT_OFFERED.search(samples[current].error or ""):

@@ -52,7 +52,7 @@ def test_every_row_runs_at_its_smallest_size(context):
 
 
 def test_a_seed_repeats_the_sizes_and_both_builds_are_timed(context):
-    options = ["--setups", "node,http", "--only", "hashes/hset,kv.get", "--sizes", "small,medium", "--milliseconds", 2,
+    options = ["--setups", "node,http", "--only", "hashes/hget,kv.get", "--sizes", "small,medium", "--milliseconds", 2,
                "--against", context.program]
     runs = [bench(context, *options, "--seed", seed)[1] for seed in (1, 1, 2)]
     sizes = [[result["size"] for result in results] for results in runs]
