@@ -42,7 +42,8 @@ def _costs(series: Sequence[Result]) -> str:
 
 def _growing(results: Sequence[Result]) -> list[str]:
     flagged = filter(grows, _grouped(results, lambda result: f"{result.setup} {result.row}").values())
-    return _table("Costs that grow faster than their job", ["row", "setup", "size: CPU µs without the flush", "growth"], (
+    head = ["row", "setup", "size: CPU µs without the flush", "growth"]
+    return _table("Costs that grow faster than their job", head, (
         [series[0].row, series[0].setup, _costs(series), _figure(growth(series))]
         for series in sorted(flagged, key=growth, reverse=True)), 3)
 
