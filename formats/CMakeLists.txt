@@ -12,4 +12,4 @@ target_link_libraries(capstan-formats PUBLIC capstan-quorum capstan-resp capstan
 set_source_files_properties(protocol/error_table_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(formats protocol/error_table_test.cc
-    BATCH json/editor_test.cc json/lru_cache_test.cc)
+    BATCH json/editor_test.cc json/lru_cache_test.cc json/strings_test.cc)

@@ -1,7 +1,7 @@
 #include "formats/json/printer.h"
 
 #include "base/number_text.h"
-#include "formats/json/scanner.h"
+#include "formats/json/strings.h"
 
 namespace capstan::json {
 
@@ -14,18 +14,13 @@ void Printer::raw(std::string_view bytes) {
 }
 
 void Printer::quoted(std::string_view bytes) {
-  constexpr std::string_view kEscaped = "\"\\\b\f\n\r\t", kLetters = "\"\\bfnrt", kHex = "0123456789abcdef";
+  constexpr size_t kEscapedAtOnce = 4096;  // the whole text could be far above the limit
   raw("\"");
-  for (Scanner in{bytes}; !overflowed_; in.rest.remove_prefix(1)) {
-    raw(in.take_while([](char c) { return !needs_escape(c); }));
-    if (in.at_end()) break;
-    if (const size_t letter = kEscaped.find(in.peek()); letter != std::string_view::npos) {
-      raw("\\");
-      raw(kLetters.substr(letter, 1));
-    } else {
-      raw(in.peek() < 16 ? "\\u000" : "\\u001");
-      raw(kHex.substr(in.peek() % 16, 1));
-    }
+  if (escaped_size(bytes) == bytes.size()) {
+    raw(bytes);
+  } else {
+    for (size_t at = 0; at < bytes.size() && !overflowed_; at += kEscapedAtOnce)
+      raw(escaped(bytes.substr(at, kEscapedAtOnce)));
   }
   raw("\"");
 }
@@ -83,9 +78,9 @@ void Printer::value(const Value& value) {
 }
 
 std::string escaped(std::string_view bytes) {
-  Printer printer(SIZE_MAX);
-  printer.value(Value::of(std::string(bytes)));
-  return printer.text().substr(1, printer.text().size() - 2);
+  std::string text;
+  append_escaped(text, bytes);
+  return text;
 }
 
 Result<std::string> print(const Value& value) {

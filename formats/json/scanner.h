@@ -5,6 +5,8 @@
 #include <optional>
 #include <string_view>
 
+#include "formats/json/strings.h"
+
 namespace capstan::json {
 
 inline bool is_digit(char32_t c) { return c >= '0' && c <= '9'; }
@@ -54,16 +56,5 @@ struct Scanner {
     return point;
   }
 };
-
-inline bool is_utf8(std::string_view text) {
-  Scanner in{text};
-  while (!in.at_end()) {
-    if (!in.take_code_point()) return false;
-  }
-  return true;
-}
-
-// Whether a JSON string needs an escape for this byte.
-inline bool needs_escape(char c) { return static_cast<unsigned char>(c) < 0x20 || c == '"' || c == '\\'; }
 
 }  // namespace capstan::json

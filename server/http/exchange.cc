@@ -10,7 +10,7 @@ namespace capstan::http {
 namespace {
 
 void set_bytes(Json& object, const char* name, const char* encoding_name, std::string bytes) {
-  const bool is_binary = !is_text(bytes);
+  const bool is_binary = !json::is_utf8(bytes);
   if (is_binary) object[encoding_name] = "base64";
   object[name] = is_binary ? base64_string(std::move(bytes)) : Json(std::move(bytes));
 }

@@ -7,9 +7,9 @@
 #include <set>
 #include <utility>
 
+#include "formats/json/strings.h"
 #include "resp/number.h"
 #include "resp/reply.h"
-#include "server/http/json_strings.h"
 #include "server/http/reply_reading.h"
 #include "server/http/result_encoder.h"
 
@@ -194,12 +194,12 @@ bool is_error(const Json& reply) { return reply.contains(kErrorTag); }
 std::string_view error_text(const Json& reply) { return reply.at(kErrorTag).get_ref<const std::string&>(); }
 
 size_t serialized_size(const Json& value) {
-  if (value.is_string()) return escaped_size(value.get_ref<const std::string&>()) + 2;
+  if (value.is_string()) return json::escaped_size(value.get_ref<const std::string&>()) + 2;
   if (value.contains(kJsonTextTag)) return value[kJsonTextTag].get_ref<const std::string&>().size();
   if (value.is_primitive() || value.empty()) return value.dump().size();
   size_t size = value.size() + 1;  // brackets and commas
   for (auto item = value.begin(); item != value.end(); ++item)
-    size += serialized_size(*item) + (value.is_object() ? escaped_size(item.key()) + 3 : 0);
+    size += serialized_size(*item) + (value.is_object() ? json::escaped_size(item.key()) + 3 : 0);
   return size;
 }
 

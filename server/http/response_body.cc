@@ -34,7 +34,7 @@ ResponseBody ResponseBody::of_items(std::string before, Json items, std::string_
 
 void ResponseBody::add(Encoding encoding, std::string bytes) {
   if (bytes.empty()) return;
-  size_ += encoding == Encoding::kEscaped  ? escaped_size(bytes)
+  size_ += encoding == Encoding::kEscaped  ? json::escaped_size(bytes)
            : encoding == Encoding::kBase64 ? base64_size(bytes)
            : encoding == Encoding::kResult ? ResultEncoder::text_size(bytes)
                                            : bytes.size();
@@ -43,14 +43,14 @@ void ResponseBody::add(Encoding encoding, std::string bytes) {
 }
 
 void ResponseBody::add_json(Json& value, std::string& text) {
-  if (std::string* const json = find_json_text(value)) return add_string(Encoding::kNone, std::move(*json), text);
+  if (std::string* const ready = find_json_text(value)) return add_string(Encoding::kNone, std::move(*ready), text);
   if (std::string* const reply = find_deferred_result(value)) {
     add(Encoding::kNone, std::exchange(text, {}));
     return add(Encoding::kResult, std::move(*reply));
   }
   if (std::string* const bytes = find_base64_string(value))
     return add_string(Encoding::kBase64, std::move(*bytes), text);
-  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && is_text(*bytes))
+  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && json::is_utf8(*bytes))
     return add_string(Encoding::kEscaped, std::move(*bytes), text);
   if (value.is_primitive()) return void(text += dump_with_replacements(value));
   text += value.is_object() ? '{' : '[';
@@ -79,7 +79,7 @@ void ResponseBody::add_string(Encoding encoding, std::string bytes, std::string&
 }
 
 void ResponseBody::append_encoded(Encoding encoding, std::string_view bytes, std::string& out) {
-  if (encoding == Encoding::kEscaped) return append_escaped(out, bytes);
+  if (encoding == Encoding::kEscaped) return json::append_escaped(out, bytes);
   if (encoding == Encoding::kBase64) return append_base64(out, bytes);
   out += bytes;
 }

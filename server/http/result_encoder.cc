@@ -29,7 +29,7 @@ uint64_t ResultEncoder::text_size(std::string_view reply) {
   for (ResultEncoder encoder(reply); !encoder.is_done(); piece.clear()) {
     Frame& frame = encoder.frames_.back();
     if (frame.is_string()) {  // measuring is much faster than encoding
-      size += frame.kind == Kind::kEscaped ? escaped_size(frame.bytes) : base64_size(frame.bytes);
+      size += frame.kind == Kind::kEscaped ? json::escaped_size(frame.bytes) : base64_size(frame.bytes);
       frame.next = frame.count;
     }
     encoder.step(piece);
@@ -52,7 +52,7 @@ void ResultEncoder::step(std::string& out) {
   if (frame.is_string()) {
     const std::string_view slice = frame.bytes.substr(frame.next, kSliceBytes);
     frame.next += slice.size();
-    return frame.kind == Kind::kEscaped ? append_escaped(out, slice) : append_base64(out, slice);
+    return frame.kind == Kind::kEscaped ? json::append_escaped(out, slice) : append_base64(out, slice);
   }
   const size_t index = frame.next++;
   if (frame.kind == Kind::kMembers && index % 2 == 1) {
@@ -84,7 +84,7 @@ void ResultEncoder::begin_value(std::string& out) {
 }
 
 void ResultEncoder::begin_string(std::string_view bytes, std::string& out) {
-  if (is_text(bytes)) {
+  if (json::is_utf8(bytes)) {
     out += '"';
     frames_.push_back({.kind = Kind::kEscaped, .count = bytes.size(), .ending = "\"", .bytes = bytes});
   } else {
@@ -117,7 +117,7 @@ std::optional<std::vector<ResultEncoder::Member>> ResultEncoder::take_plain_memb
     const resp::Reply key = take_value(rest);
     const std::string_view name = key.type == '=' ? without_format(key.text) : key.text;
     const bool is_string = !key.is_null && (key.type == '$' || key.type == '+' || key.type == '=');
-    if (!is_string || name.starts_with('$') || !is_text(name)) return std::nullopt;
+    if (!is_string || name.starts_with('$') || !json::is_utf8(name)) return std::nullopt;
     members.push_back({name, take_value(rest).bytes});
   }
   std::ranges::sort(members, {}, &Member::name);
