@@ -29,7 +29,7 @@ auto escape_marks(ByteBlock block) { return (block < 0x20) | (block == '"') | (b
 // A character has at most four bytes, so the three bytes before each byte decide whether it may stand there.
 constexpr size_t kUtf8Context = 3;
 
-bool has_utf8_error(const char* block) {
+inline bool has_utf8_error(const char* block) {
   const ByteBlock byte = load_block(block), third = load_block(block - kUtf8Context);
   if (!has_mark((byte | third) & 0x80)) return false;
   const ByteBlock first = load_block(block - 1), second = load_block(block - 2);
@@ -83,7 +83,7 @@ void write_escaped(std::string_view bytes, char* out) {
       continue;
     }
     for (size_t i = 0; i < kByteBlock; ++i) {
-      const ByteText& text = text_of_byte(bytes[i]);
+      const ByteText text = text_of_byte(bytes[i]);
       std::memcpy(out, &text, sizeof text);
       out += text.size;
     }

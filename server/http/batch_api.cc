@@ -86,7 +86,8 @@ void correct_version(const BatchPlan& plan, const KeyOperation& operation, const
 }
 
 Response batch_response(BatchPlan& plan, Json& replies) {
-  Json results = Json::array();
+  Json::array_t results;
+  results.reserve(plan.operations.size());
   ApiResult whole;
   if (!plan.operations.empty()) {
     Json& transaction = replies.at(plan.operations.size() + 1);  // behind MULTI and the operations
@@ -116,6 +117,8 @@ Exchange post_batch(ApiCall& call) {
   }
   BatchPlan plan;
   Words keys;
+  plan.operations.reserve(list.size());
+  keys.reserve(list.size());
   for (size_t i = 0; i < list.size(); ++i)
     keys.push_back(plan.operations.emplace_back(parse_operation(std::move(list[i]), i)).key);
   require_commands(call.session, plan);

@@ -59,6 +59,7 @@ CommandPlan take_command_plan(ApiCall& call) {
   Json several = call.parameters.take_json("commands");
   if (one.is_null() == several.is_null()) throw Refusal("the body needs either 'command' or 'commands'");
   plan.single = several.is_null();
+  plan.commands.reserve(std::min(several.size(), kMaxPostedCommands));
   const auto add = [&](Json& command) { plan.commands.emplace_back(std::move(command), call.session); };
   plan.single ? add(one) : for_each_item("commands", std::move(several), add);
   take_conditions(call, plan);
@@ -83,7 +84,8 @@ ApiResult preparation_error(const Json& reply) {
 
 // Returns the results from the command `next` on, as far as the replies reach, and advances `next`.
 Json take_results(const CommandPlan& plan, Json& replies, size_t& next) {
-  Json results = Json::array();
+  Json::array_t results;
+  results.reserve(replies.size());
   for (size_t used = 0; used < replies.size() || plan.unsent.contains(next); ++next) {
     ApiResult result = plan.unsent.contains(next) ? preparation_error(plan.unsent.at(next))
                                                   : plan.commands.at(next).take_result(replies[used++]);

@@ -75,8 +75,11 @@ KeyOperation::KeyOperation(Type its_type, Parameters& parameters)
 }
 
 Words KeyOperation::command() const {
-  if (type == Type::kGet) return {"KV.GET", key};
-  Words words{type == Type::kPut ? "KV.PUT" : "KV.DELETE", key};
+  Words words;
+  words.reserve(3);
+  words.emplace_back(type == Type::kGet ? "KV.GET" : type == Type::kPut ? "KV.PUT" : "KV.DELETE");
+  words.push_back(key);
+  if (type == Type::kGet) return words;
   if (type == Type::kPut) words.push_back(value);
   if (if_version) words.insert(words.end(), {"IFVERSION", *if_version});
   if (ttl_ms) words.insert(words.end(), {"PX", std::to_string(*ttl_ms)});

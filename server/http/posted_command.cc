@@ -33,7 +33,7 @@ std::string take_argument(Json& argument) {
   if (argument.size() != 1 || !argument.contains(kBase64Tag) || !argument[kBase64Tag].is_string())
     throw Refusal(R"(an argument must be a string, a number or {"$base64": "..."})");
   std::string bytes;
-  if (!absl::Base64Unescape(argument[kBase64Tag].get<std::string>(), &bytes))
+  if (!absl::Base64Unescape(argument[kBase64Tag].get_ref<const std::string&>(), &bytes))
     throw Refusal("an argument is not valid base64");
   return bytes;
 }
@@ -89,6 +89,7 @@ ApiResult command_error(const Json& reply) {
 
 PostedCommand::PostedCommand(Json arguments, const Session& session) {
   if (!arguments.is_array() || arguments.empty()) throw Refusal(R"(a command must be an array such as ["GET", "k"])");
+  words_.reserve(arguments.size());
   for (Json& argument : arguments) words_.push_back(take_argument(argument));
   const std::vector<std::string_view> all(words_.begin(), words_.end());
   WordViews words = without_level_prefix(all);
@@ -145,13 +146,15 @@ bool PostedCommand::only_reads_keys() const {
 
 void PostedCommand::add_to(Exchange& exchange, const RequestLevel& request, std::string_view token) const {
   const Words level = request.for_request(reads()).prefix(options_at_ == 0 ? token : "");
-  std::vector<std::string_view> all(level.begin(), level.end());
-  all.insert(all.end(), words_.begin(), words_.end());
-  // The second test is for a command that was renamed to one of the prefix's options.
-  const WordViews own = WordViews(all).subspan(level.size());
-  if (!level.empty() && without_level_prefix(own).size() != own.size()) throw Refusal("CONSISTENCY is given twice");
-  if (!level.empty() && without_level_prefix(all).size() != own.size())
-    throw Refusal("rename-command keeps this command from taking a consistency level");
+  if (!level.empty()) {
+    std::vector<std::string_view> all(level.begin(), level.end());
+    all.insert(all.end(), words_.begin(), words_.end());
+    // The second test is for a command that was renamed to one of the prefix's options.
+    const WordViews own = WordViews(all).subspan(level.size());
+    if (without_level_prefix(own).size() != own.size()) throw Refusal("CONSISTENCY is given twice");
+    if (without_level_prefix(all).size() != own.size())
+      throw Refusal("rename-command keeps this command from taking a consistency level");
+  }
   if (options_at_ == 0 || token.empty()) {
     exchange.add(words_, level);
   } else {

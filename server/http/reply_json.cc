@@ -23,9 +23,18 @@ constexpr char kDeferredTag[] = "$resp";
 constexpr int kMaxReplyDepth = 64;
 
 Json tagged(const char* tag, Json value) {
-  Json object;
-  object[tag] = std::move(value);
+  Json object(Json::value_t::object);
+  object.get_ref<Json::object_t&>().emplace(tag, std::move(value));
   return object;
+}
+
+// `Value` is Json or const Json.
+template <typename Value>
+Value* find_tagged(Value& value, std::string_view tag) {
+  auto* const members =
+      value.template get_ptr<std::conditional_t<std::is_const_v<Value>, const Json::object_t, Json::object_t>*>();
+  if (members == nullptr || members->size() != 1 || members->begin()->first != tag) return nullptr;
+  return &members->begin()->second;
 }
 
 Json decode_double(std::string_view text) {
@@ -34,9 +43,9 @@ Json decode_double(std::string_view text) {
   return tagged("$double", text == "-nan" ? "nan" : text);
 }
 
-std::string* find_tagged_string(Json& value, const char* tag) {
-  const auto found = value.size() == 1 ? value.find(tag) : value.end();
-  return found != value.end() ? found->get_ptr<std::string*>() : nullptr;
+std::string* find_tagged_string(Json& value, std::string_view tag) {
+  Json* const found = find_tagged(value, tag);
+  return found != nullptr ? found->get_ptr<std::string*>() : nullptr;
 }
 
 Json too_deep_error() {
@@ -94,7 +103,8 @@ class ReplyDecoder {
   }
 
   Json take_array(size_t size, int depth) {
-    Json array = Json::array();
+    Json::array_t array;
+    array.reserve(size);
     for (size_t i = 0; i < size; ++i) array.push_back(take(depth + 1));
     return array;
   }
@@ -195,7 +205,7 @@ std::string_view error_text(const Json& reply) { return reply.at(kErrorTag).get_
 
 size_t serialized_size(const Json& value) {
   if (value.is_string()) return json::escaped_size(value.get_ref<const std::string&>()) + 2;
-  if (value.contains(kJsonTextTag)) return value[kJsonTextTag].get_ref<const std::string&>().size();
+  if (const Json* const text = find_tagged(value, kJsonTextTag)) return text->get_ref<const std::string&>().size();
   if (value.is_primitive() || value.empty()) return value.dump().size();
   size_t size = value.size() + 1;  // brackets and commas
   for (auto item = value.begin(); item != value.end(); ++item)

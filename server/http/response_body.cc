@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/number_text.h"
 #include "server/http/json_strings.h"
 #include "server/http/reply_json.h"
 
@@ -16,6 +17,7 @@ constexpr size_t kPieceBytes = 256 << 10;
 ResponseBody ResponseBody::of_json(Json value) {
   ResponseBody body;
   std::string text;
+  text.reserve(kShortStringBytes);
   body.add_json(value, text);
   body.add(Encoding::kNone, std::move(text += '\n'));
   return body;
@@ -24,6 +26,7 @@ ResponseBody ResponseBody::of_json(Json value) {
 ResponseBody ResponseBody::of_items(std::string before, Json items, std::string_view after) {
   ResponseBody body;
   std::string text = std::move(before);
+  text.reserve(kShortStringBytes);
   for (Json& item : items) {
     if (&item != &items.front()) text += ',';
     body.add_json(item, text);
@@ -43,6 +46,20 @@ void ResponseBody::add(Encoding encoding, std::string bytes) {
 }
 
 void ResponseBody::add_json(Json& value, std::string& text) {
+  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && json::is_utf8(*bytes))
+    return add_string(Encoding::kEscaped, std::move(*bytes), text);
+  if (value.is_null()) return void(text += "null");
+  if (value.type() == Json::value_t::number_integer) return capstan::append_integer(text, value.get<int64_t>());
+  if (value.is_boolean()) return void(text += value.get<bool>() ? "true" : "false");
+  if (value.is_primitive()) return void(text += dump_with_replacements(value));
+  if (auto* const items = value.get_ptr<Json::array_t*>()) {
+    text += '[';
+    for (Json& item : *items) {
+      if (&item != items->data()) text += ',';
+      add_json(item, text);
+    }
+    return void(text += ']');
+  }
   if (std::string* const ready = find_json_text(value)) return add_string(Encoding::kNone, std::move(*ready), text);
   if (std::string* const reply = find_deferred_result(value)) {
     add(Encoding::kNone, std::exchange(text, {}));
@@ -50,32 +67,31 @@ void ResponseBody::add_json(Json& value, std::string& text) {
   }
   if (std::string* const bytes = find_base64_string(value))
     return add_string(Encoding::kBase64, std::move(*bytes), text);
-  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && json::is_utf8(*bytes))
-    return add_string(Encoding::kEscaped, std::move(*bytes), text);
-  if (value.is_primitive()) return void(text += dump_with_replacements(value));
-  text += value.is_object() ? '{' : '[';
-  for (auto item = value.begin(); item != value.end(); ++item) {
-    if (item != value.begin()) text += ',';
-    if (value.is_object()) {
-      Json name = item.key();
-      add_json(name, text);
-      text += ':';
+  text += '{';
+  bool is_first = true;
+  for (auto& [name, member] : value.get_ref<Json::object_t&>()) {
+    if (!std::exchange(is_first, false)) text += ',';
+    if (json::is_utf8(name)) {
+      json::append_escaped(text += '"', name);
+      text += '"';
+    } else {
+      text += dump_with_replacements(name);
     }
-    add_json(*item, text);
+    add_json(member, text += ':');
   }
-  text += value.is_object() ? '}' : ']';
+  text += '}';
 }
 
 void ResponseBody::add_string(Encoding encoding, std::string bytes, std::string& text) {
-  const std::string_view quote = encoding == Encoding::kNone ? "" : "\"";
-  text += quote;
+  const bool is_quoted = encoding != Encoding::kNone;
+  if (is_quoted) text += '"';
   if (bytes.size() <= kShortStringBytes) {
     append_encoded(encoding, bytes, text);
   } else {
     add(Encoding::kNone, std::exchange(text, {}));
     add(encoding, std::move(bytes));
   }
-  text += quote;
+  if (is_quoted) text += '"';
 }
 
 void ResponseBody::append_encoded(Encoding encoding, std::string_view bytes, std::string& out) {
@@ -99,6 +115,7 @@ bool ResponseBody::append_some(const Part& part, std::string& piece) {
 
 std::string ResponseBody::take_piece() {
   std::string piece;
+  if (size_ <= kPieceBytes) piece.reserve(size_);
   while (has_piece() && piece.size() < kPieceBytes) {
     Part& part = parts_[next_part_];
     if (!append_some(part, piece)) continue;

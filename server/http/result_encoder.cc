@@ -10,6 +10,7 @@
 namespace capstan::http {
 namespace {
 
+constexpr size_t kUnslicedBytes = 1024;  // a string up to this size needs no frame
 constexpr int64_t kMaxPortableInteger = (int64_t{1} << 53) - 1;
 
 void append_integer(std::string& out, std::string_view digits) {
@@ -22,6 +23,11 @@ void append_integer(std::string& out, std::string_view digits) {
 }
 
 }  // namespace
+
+ResultEncoder::ResultEncoder(std::string_view reply) : rest_(reply) {
+  frames_.reserve(4);
+  frames_.push_back({.kind = Kind::kValues, .count = 1});
+}
 
 uint64_t ResultEncoder::text_size(std::string_view reply) {
   uint64_t size = 0;
@@ -86,6 +92,10 @@ void ResultEncoder::begin_value(std::string& out) {
 void ResultEncoder::begin_string(std::string_view bytes, std::string& out) {
   if (json::is_utf8(bytes)) {
     out += '"';
+    if (bytes.size() <= kUnslicedBytes) {
+      json::append_escaped(out, bytes);
+      return void(out += '"');
+    }
     frames_.push_back({.kind = Kind::kEscaped, .count = bytes.size(), .ending = "\"", .bytes = bytes});
   } else {
     out.append("{\"").append(kBase64Tag).append("\":\"");

@@ -13,7 +13,7 @@ namespace capstan::http {
 class ResultEncoder {
  public:
   // The reply is complete, and outlives the encoder.
-  explicit ResultEncoder(std::string_view reply) : rest_(reply), frames_{{.kind = Kind::kValues, .count = 1}} {}
+  explicit ResultEncoder(std::string_view reply);
   // Returns the length of the whole text, without keeping it.
   static uint64_t text_size(std::string_view reply);
 
