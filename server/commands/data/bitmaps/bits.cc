@@ -1,9 +1,10 @@
 #include "server/commands/data/bitmaps/bits.h"
 
-#include <algorithm>
 #include <bit>
+#include <cstring>
 
 #include "base/bytes.h"
+#include "quorum/model/vector_instructions.h"
 #include "resp/number.h"
 
 namespace capstan {
@@ -13,17 +14,52 @@ constexpr size_t kWordBytes = sizeof(uint64_t);
 
 constexpr uint64_t repeat(uint8_t byte) { return 0x0101010101010101u * byte; }
 
-// In each byte of the result, how many bits that byte of the word has set.
-uint64_t count_per_byte(uint64_t word) {
-  word -= (word >> 1) & repeat(0x55);
-  word = (word & repeat(0x33)) + ((word >> 2) & repeat(0x33));
-  return (word + (word >> 4)) & repeat(0x0f);
+uint64_t count_in_word(const char* at) { return static_cast<uint64_t>(std::popcount(load_le<uint64_t>(at))); }
+
+using BitVector [[gnu::vector_size(32)]] = uint64_t;
+
+// Adds three bits at each position. The sum's low bit replaces `low`.
+void add_bits(BitVector& carry, BitVector& low, const BitVector& a, const BitVector& b) {
+  const BitVector odd = a ^ b;
+  carry = (a & b) | (odd & low);
+  low ^= odd;
 }
 
-uint64_t sum_of_bytes(uint64_t word) {
-  constexpr uint64_t kEven = 0x00ff00ff00ff00ffu;
-  const uint64_t pairs = (word & kEven) + ((word >> 8) & kEven);
-  return (pairs * 0x0001000100010001u) >> 48;
+uint64_t count_in_vector(const BitVector& bits) {
+  return static_cast<uint64_t>(std::popcount(bits[0]) + std::popcount(bits[1]) + std::popcount(bits[2]) +
+                               std::popcount(bits[3]));
+}
+
+// Adds 2^kLevel vectors to a binary counter for each bit position, whose digits are `digits`. This is the method of
+// Harley and Seal: only the carry out of the highest digit has to be counted.
+template <unsigned kLevel>
+[[gnu::always_inline]] inline void add_vectors(const char* from, BitVector* digits, BitVector& carry) {
+  if constexpr (kLevel == 0) {
+    std::memcpy(&carry, from, sizeof carry);
+  } else {
+    BitVector first, second;
+    add_vectors<kLevel - 1>(from, digits, first);
+    add_vectors<kLevel - 1>(from + (sizeof(BitVector) << (kLevel - 1)), digits, second);
+    add_bits(carry, digits[kLevel - 1], first, second);
+  }
+}
+
+uint64_t count_set_bits(std::string_view bytes) {
+  constexpr unsigned kDigits = 4;
+  constexpr size_t kStepBytes = sizeof(BitVector) << kDigits;
+  uint64_t count = 0;
+  if (bytes.size() >= kStepBytes) {
+    BitVector digits[kDigits] = {};
+    for (; bytes.size() >= kStepBytes; bytes.remove_prefix(kStepBytes)) {
+      BitVector carry;
+      add_vectors<kDigits>(bytes.data(), digits, carry);
+      count += count_in_vector(carry) << kDigits;
+    }
+    for (unsigned i = 0; i < kDigits; ++i) count += count_in_vector(digits[i]) << i;
+  }
+  for (; bytes.size() >= kWordBytes; bytes.remove_prefix(kWordBytes)) count += count_in_word(bytes.data());
+  for (const char c : bytes) count += static_cast<uint64_t>(std::popcount(static_cast<uint8_t>(c)));
+  return count;
 }
 
 uint8_t byte_at(std::string_view bytes, uint64_t index) { return static_cast<uint8_t>(bytes[index]); }
@@ -35,6 +71,16 @@ uint8_t mask_to(uint64_t last) { return static_cast<uint8_t>(0xff << (7 - last %
 // Index of the first byte from `begin` on that is not `skipped`; `end` if there is none before it.
 uint64_t skip_bytes(std::string_view bytes, uint8_t skipped, uint64_t begin, uint64_t end) {
   const uint64_t skipped_word = repeat(skipped);
+  constexpr size_t kStepBytes = 8 * sizeof(BitVector);
+  for (; begin + kStepBytes <= end; begin += kStepBytes) {
+    BitVector others = {};
+    for (size_t at = 0; at < kStepBytes; at += sizeof(BitVector)) {
+      BitVector bits;
+      std::memcpy(&bits, bytes.data() + begin + at, sizeof bits);
+      others |= bits ^ skipped_word;
+    }
+    if ((others[0] | others[1] | others[2] | others[3]) != 0) break;
+  }
   while (begin + kWordBytes <= end && load_le<uint64_t>(bytes.data() + begin) == skipped_word) begin += kWordBytes;
   while (begin < end && byte_at(bytes, begin) == skipped) ++begin;
   return begin;
@@ -53,18 +99,7 @@ std::optional<uint64_t> parse_bit_offset(std::string_view text, uint64_t max_byt
 }
 
 uint64_t count_bits(std::string_view bytes) {
-  // A byte of the running sum holds at most 255, so so many words of at most 8 per byte go into it.
-  constexpr size_t kWordsPerSum = 255 / 8;
-  uint64_t count = 0;
-  while (bytes.size() >= kWordBytes) {
-    const size_t words = std::min(bytes.size() / kWordBytes, kWordsPerSum);
-    uint64_t sums = 0;
-    for (size_t i = 0; i < words; ++i) sums += count_per_byte(load_le<uint64_t>(bytes.data() + i * kWordBytes));
-    count += sum_of_bytes(sums);
-    bytes.remove_prefix(words * kWordBytes);
-  }
-  for (const char c : bytes) count += static_cast<uint64_t>(std::popcount(static_cast<uint8_t>(c)));
-  return count;
+  return with_vector_instructions([bytes] { return count_set_bits(bytes); });
 }
 
 uint64_t count_bits(std::string_view bytes, uint64_t first, uint64_t last) {
@@ -86,7 +121,7 @@ std::optional<uint64_t> find_bit(std::string_view bytes, bool bit, uint64_t firs
   uint64_t at = first_byte;
   auto candidates = static_cast<uint8_t>((byte_at(bytes, at) ^ inverted) & mask_from(first));
   if (candidates == 0 && at < last_byte) {
-    at = skip_bytes(bytes, inverted, at + 1, last_byte);
+    at = with_vector_instructions([=] { return skip_bytes(bytes, inverted, at + 1, last_byte); });
     candidates = static_cast<uint8_t>(byte_at(bytes, at) ^ inverted);
   }
   if (at == last_byte) candidates &= mask_to(last);

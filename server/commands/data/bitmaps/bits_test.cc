@@ -63,7 +63,7 @@ BOOST_AUTO_TEST_CASE(counting_and_finding_agree_with_going_bit_by_bit) {
   BOOST_TEST_MESSAGE("seed " << kSeed);
   Random random(kSeed);
   for (int round = 0; round < 2000; ++round) {
-    const std::string bytes = random_bytes(random, 1 + random.below(60));
+    const std::string bytes = random_bytes(random, 1 + random.below(round % 10 == 0 ? 3000 : 60));
     const uint64_t first = random.below(bytes.size() * 8);
     const uint64_t last = first + random.below(bytes.size() * 8 - first);
     BOOST_REQUIRE_EQUAL(count_bits(bytes, first, last), slow_count(bytes, first, last));
