@@ -5,8 +5,9 @@
 #include <functional>
 #include <string>
 
-#include "base/bytes.h"
+#include "quorum/model/vector_instructions.h"
 #include "server/commands/data/bitmaps/bits.h"
+#include "server/commands/data/bitmaps/string_pieces.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/eval/version_editor.h"
 
@@ -52,9 +53,11 @@ struct BitRange {
 
   uint64_t first_byte() const { return first / 8; }
   uint64_t bytes() const { return last / 8 - first / 8 + 1; }
-  // Where the range lies in its bytes.
-  uint64_t first_in_bytes() const { return first % 8; }
-  uint64_t last_in_bytes() const { return last - first / 8 * 8; }
+  // Where the range begins and ends within some of its bytes, which lie at `offset`.
+  uint64_t first_in(uint64_t offset) const { return std::max(first, offset * 8) - offset * 8; }
+  uint64_t last_in(uint64_t offset, std::string_view piece) const {
+    return std::min(last - offset * 8, piece.size() * 8 - 1);
+  }
 };
 
 // Whose words they are. Redis refuses an unknown unit last with BITCOUNT, and before a malformed end with BITPOS; and
@@ -98,9 +101,10 @@ Outcome bitcount(Call& call) {
     const std::optional<BitRange> range = bit_range(call, 2, size, RangeOf::kBitcount);
     if (!range) return Outcome::kDone;
     if (!range->empty) {
-      const StringRead read = call.eval().strings().range(key, range->first_byte(), range->bytes());
-      count = count_bits(read.value, range->first_in_bytes(), range->last_in_bytes());
-      call.eval().strings().release(read);
+      visit_string(call.eval(), key, range->first_byte(), range->bytes(), [&](uint64_t offset, std::string_view bytes) {
+        count += count_bits(bytes, range->first_in(offset), range->last_in(offset, bytes));
+        return true;
+      });
     }
   }
   call.reply().integer(static_cast<int64_t>(count));
@@ -135,11 +139,13 @@ Outcome bitpos(Call& call) {
       call.eval().strings().resident(key, piece.last / 8, range->last / 8 - piece.last / 8 + 1);
       return Outcome::kFetch;
     }
-    const StringRead read = call.eval().strings().range(key, piece.first_byte(), piece.bytes());
-    const std::optional<uint64_t> found =
-        find_bit(read.value, *bit == 1, piece.first_in_bytes(), piece.last_in_bytes());
-    call.eval().strings().release(read);
-    if (found) return reply_position(call, static_cast<int64_t>(piece.first_byte() * 8 + *found));
+    std::optional<uint64_t> found;
+    visit_string(call.eval(), key, piece.first_byte(), piece.bytes(), [&](uint64_t offset, std::string_view bytes) {
+      found = find_bit(bytes, *bit == 1, piece.first_in(offset), piece.last_in(offset, bytes));
+      if (found) *found += offset * 8;
+      return !found;
+    });
+    if (found) return reply_position(call, static_cast<int64_t>(*found));
   }
   // Where no end is given, zeros follow the string.
   const bool has_end = call.args.size() > 4;
@@ -162,15 +168,16 @@ bool compares_with_others(BitOperation operation) {
   return operation == BitOperation::kDiff || operation == BitOperation::kDiff1 || operation == BitOperation::kAndOr;
 }
 
-// Replaces each byte of `to` by what combine makes of it and the byte of `from`. Precondition: from is not longer.
+// Replaces each byte from `to` on by what combine makes of it and the byte of `from`.
 template <typename Combine>
-void combine_bytes(std::span<char> to, std::string_view from, Combine combine) {
-  size_t i = 0;
-  for (; i + sizeof(uint64_t) <= from.size(); i += sizeof(uint64_t)) {
-    store_le(&to[i], combine(load_le<uint64_t>(&to[i]), load_le<uint64_t>(&from[i])));
-  }
-  for (; i < from.size(); ++i)
-    to[i] = static_cast<char>(combine(static_cast<uint64_t>(to[i]), static_cast<uint64_t>(from[i])));
+void combine_bytes(char* to, std::string_view from, Combine combine) {
+  with_vector_instructions([=] {
+    char* out = to;
+    for (const char byte : from) {
+      *out = static_cast<char>(combine(*out, byte));
+      ++out;
+    }
+  });
 }
 
 // Combines sources one at a time. A shorter source counts as padded with zeros.
@@ -178,55 +185,71 @@ class BitCombiner {
  public:
   explicit BitCombiner(BitOperation operation) : operation_(operation) {}
 
-  void add(std::string_view source) {
-    if (std::exchange(is_first_, false)) {
-      result_ = source;
-      return;
-    }
-    if (source.size() > result_.size()) result_.resize(source.size());
-    if (operation_ == BitOperation::kAnd) {
-      combine_bytes(result_, source, std::bit_and<uint64_t>());
-      std::fill(result_.begin() + static_cast<ptrdiff_t>(source.size()), result_.end(), '\0');
-    } else if (operation_ == BitOperation::kOr) {
-      combine_bytes(result_, source, std::bit_or<uint64_t>());
-    } else if (operation_ == BitOperation::kXor) {
-      combine_bytes(result_, source, std::bit_xor<uint64_t>());
-    } else {
+  // Before the pieces of a source, which must come in order.
+  void begin_source(size_t expected_bytes) {
+    if (expected_bytes > result_.capacity()) result_.reserve(expected_bytes);
+    source_bytes_ = 0;
+  }
+
+  void add(std::string_view bytes) {
+    const size_t offset = std::exchange(source_bytes_, source_bytes_ + bytes.size());
+    if (!is_first_ && source_bytes_ > result_.size()) result_.resize(source_bytes_);
+    if (!is_first_ && uses_mask() && mask_.size() < result_.size()) {
+      mask_.reserve(result_.capacity());
       mask_.resize(result_.size());
-      if (operation_ == BitOperation::kOne) return add_to_count(source);
-      combine_bytes(mask_, source, std::bit_or<uint64_t>());
+    }
+    if (is_first_) {
+      result_ += bytes;
+    } else if (operation_ == BitOperation::kAnd) {
+      combine_bytes(&result_[offset], bytes, std::bit_and());
+    } else if (operation_ == BitOperation::kOr) {
+      combine_bytes(&result_[offset], bytes, std::bit_or());
+    } else if (operation_ == BitOperation::kXor) {
+      combine_bytes(&result_[offset], bytes, std::bit_xor());
+    } else if (operation_ == BitOperation::kOne) {
+      add_to_count(offset, bytes);
+    } else {
+      combine_bytes(&mask_[offset], bytes, std::bit_or());
     }
   }
 
+  void end_source() {
+    is_first_ = false;
+    if (operation_ == BitOperation::kAnd)
+      std::fill(result_.begin() + static_cast<ptrdiff_t>(source_bytes_), result_.end(), '\0');
+  }
+
   std::string finish() && {
+    if (compares_with_others(operation_)) mask_.resize(result_.size());
     if (operation_ == BitOperation::kNot) {
-      combine_bytes(result_, result_, [](uint64_t bits, uint64_t) { return ~bits; });
+      for (char& byte : result_) byte = static_cast<char>(~byte);
     } else if (operation_ == BitOperation::kDiff1) {
-      combine_bytes(result_, mask_, [](uint64_t first, uint64_t others) { return ~first & others; });
+      combine_bytes(result_.data(), mask_, [](char first, char others) { return ~first & others; });
     } else if (operation_ == BitOperation::kAndOr) {
-      combine_bytes(result_, mask_, std::bit_and<uint64_t>());
+      combine_bytes(result_.data(), mask_, std::bit_and());
     } else {
-      combine_bytes(result_, mask_, [](uint64_t bits, uint64_t excluded) { return bits & ~excluded; });
+      combine_bytes(result_.data(), mask_, [](char bits, char excluded) { return bits & ~excluded; });
     }
     std::string().swap(mask_);
     return std::move(result_);
   }
 
  private:
+  bool uses_mask() const { return operation_ == BitOperation::kOne || compares_with_others(operation_); }
+
   // The result collects the bits that any source has, and the mask those that several have.
-  void add_to_count(std::string_view source) {
-    constexpr size_t kPieceBytes = 4096;
-    for (size_t at = 0; at < source.size(); at += kPieceBytes) {
-      char repeated[kPieceBytes];
-      const std::string_view piece(repeated, source.copy(repeated, kPieceBytes, at));
-      combine_bytes(repeated, std::string_view(result_).substr(at, piece.size()), std::bit_and<uint64_t>());
-      combine_bytes(std::span(mask_).subspan(at), piece, std::bit_or<uint64_t>());
+  void add_to_count(size_t offset, std::string_view bytes) {
+    char* any = &result_[offset];
+    char* several = &mask_[offset];
+    for (const char byte : bytes) {
+      *several++ |= static_cast<char>(*any & byte);
+      *any++ |= byte;
     }
-    combine_bytes(result_, source, std::bit_or<uint64_t>());
   }
 
   const BitOperation operation_;
   bool is_first_ = true;
+  size_t source_bytes_ = 0;
   std::string result_;
   std::string mask_;  // for DIFF, DIFF1 and ANDOR, the union of the later sources; empty for AND, OR, XOR and NOT
 };
@@ -246,12 +269,14 @@ Outcome bitop(Call& call) {
   for (size_t i = kFirstSource; i < call.args.size(); ++i) {
     const KeyRef source = call.key(i);
     uint64_t size = 0;
-    call.eval().strings().size(source, size);
+    if (call.eval().strings().size(source, size) == Lookup::kWrongType) return reply_wrong_type(call);
     call.eval().memory().expect_write(size, 1);  // the result is as long as the longest source
-    const StringRead read = call.eval().strings().get(source);
-    if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
-    combiner.add(read.value);
-    call.eval().strings().release(read);  // there may be hundreds, all of them large
+    combiner.begin_source(size);
+    visit_string(call.eval(), source, 0, UINT64_MAX, [&](uint64_t, std::string_view bytes) {
+      combiner.add(bytes);
+      return true;
+    });
+    combiner.end_source();
     call.eval().keys().notify_if_missing(source);
   }
   const std::string result = std::move(combiner).finish();
