@@ -3,9 +3,12 @@
 #include <algorithm>
 #include <bit>
 #include <cmath>
+#include <cstring>
 #include <limits>
+#include <utility>
 
 #include "base/bytes.h"
+#include "quorum/model/vector_instructions.h"
 
 namespace capstan::hyperloglog {
 namespace {
@@ -68,28 +71,150 @@ uint8_t dense_register(std::string_view value, size_t index) {
   return two_bytes(value, place.byte) >> place.shift & kRegisterMask;
 }
 
-// Calls run(first register, how many, rank) for each run; false: malformed.
-template <typename Run>
-bool for_each_run(std::string_view value, Run run) {
-  size_t index = 0;
-  for (size_t at = kHeaderBytes; at < value.size(); ++at) {
-    const auto byte = static_cast<uint8_t>(value[at]);
-    size_t length = 0;
-    uint8_t rank = 0;
-    if ((byte & kRanks) != 0) {
-      length = (byte & 3u) + 1;
-      rank = static_cast<uint8_t>((byte >> 2 & 31u) + 1);
-    } else if ((byte & kLongZeros) == 0) {
-      length = byte + size_t{1};
-    } else {
-      if (++at == value.size()) return false;
-      length = ((byte & 63u) << 8 | static_cast<uint8_t>(value[at])) + size_t{1};
-    }
-    if (length > kRegisters - index) return false;
-    run(index, length, rank);
-    index += length;
+// Sixteen registers: as bytes, and as words of four. GCC would compare longer vectors bytewise where AVX2 is missing.
+using RankVector [[gnu::vector_size(16)]] = uint8_t;
+using RankWords [[gnu::vector_size(16)]] = uint32_t;
+
+// Each step reads the 16 bytes that end with its registers. For the first step, they begin in the header.
+void merge_dense(const char* from, uint8_t* registers) {
+#pragma GCC unroll 4
+  for (size_t i = 0; i < kRegisters; i += sizeof(RankVector), from += 12) {
+    RankVector packed, old;
+    std::memcpy(&packed, from - 4, sizeof packed);
+    std::memcpy(&old, registers + i, sizeof old);
+    auto words = std::bit_cast<RankWords>(
+        __builtin_shufflevector(packed, packed, 4, 5, 5, 6, 7, 8, 8, 9, 10, 11, 11, 12, 13, 14, 14, 15));
+    words = (words & 0x0000'0fff) | (words >> 4 & 0x0fff'0000);
+    const auto ranks = std::bit_cast<RankVector>((words & 0x003f'003f) | (words << 2 & 0x3f00'3f00));
+    const RankVector raised = ranks > old ? ranks : old;
+    std::memcpy(registers + i, &raised, sizeof raised);
   }
-  return index == kRegisters;
+}
+
+// Precondition: `to` has room for four more bytes.
+void pack_dense(const uint8_t* registers, char* to) {
+  for (size_t i = 0; i < kRegisters; i += sizeof(RankVector), to += 12) {
+    RankWords words;
+    std::memcpy(&words, registers + i, sizeof words);
+    words = (words & 0x003f'003f) | (words >> 2 & 0x0fc0'0fc0);
+    const auto bytes = std::bit_cast<RankVector>((words & 0x00'0fff) | (words >> 4 & 0xff'f000));
+    const RankVector packed = __builtin_shufflevector(bytes, bytes, 0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, 3, 3, 3, 3);
+    std::memcpy(to, &packed, sizeof packed);
+  }
+}
+
+// What one byte of a sparse value stands for. A long run of zeros has two parts, and the first may be empty.
+struct RunPart {
+  uint16_t length = 0;
+  uint8_t rank = 0;
+  bool begins = true;
+  bool ends = true;
+};
+
+// By the byte, plus 256 if it is the second of its run. A table needs no branches, which the data would make random.
+constexpr auto kRunParts = [] {
+  std::array<RunPart, 512> parts;
+  for (unsigned byte = 0; byte < 256; ++byte) {
+    if ((byte & kRanks) != 0) {
+      parts[byte] = {.length = static_cast<uint16_t>((byte & 3) + 1),
+                     .rank = static_cast<uint8_t>((byte >> 2 & 31) + 1)};
+    } else if ((byte & kLongZeros) != 0) {
+      parts[byte] = {.length = static_cast<uint16_t>((byte & 63) << 8), .ends = false};
+    } else {
+      parts[byte] = {.length = static_cast<uint16_t>(byte + 1)};
+    }
+    parts[256 + byte] = {.length = static_cast<uint16_t>(byte + 1), .begins = false};
+  }
+  return parts;
+}();
+
+uint8_t looks_like_long_zeros(uint8_t byte) { return (byte & (kRanks | kLongZeros)) == kLongZeros; }
+
+// A position in a sparse value.
+struct RunCursor {
+  size_t offset = kHeaderBytes;
+  size_t index = 0;  // of the next register
+  unsigned in_run = 0;
+
+  const RunPart& peek(std::string_view value) const {
+    return kRunParts[in_run << 8 | static_cast<uint8_t>(value[offset])];
+  }
+  const RunPart& take(std::string_view value) {
+    const RunPart& part = peek(value);
+    in_run = ~in_run & looks_like_long_zeros(static_cast<uint8_t>(value[offset++]));
+    index += part.length;
+    return part;
+  }
+  // Takes 32 bytes with vector instructions, or returns false. The two bytes before each one tell whether it is the
+  // second of its run, unless long runs of zeros follow each other, which the shortest form never has.
+  bool skip_block(std::string_view value) {
+    constexpr size_t kBlockBytes = 32;
+    if (value.size() - offset < kBlockBytes) return false;
+    const auto* const bytes = reinterpret_cast<const uint8_t*>(value.data()) + offset - 2;
+    const auto is_second = [bytes](size_t i) -> uint8_t {
+      return looks_like_long_zeros(bytes[i + 1]) & ~looks_like_long_zeros(bytes[i]);
+    };
+    uint8_t is_unclear = 0;
+    uint16_t low = 0, high = 0;  // sums of the lengths' bytes
+    for (size_t i = 0; i < kBlockBytes; ++i) {
+      const uint8_t byte = bytes[i + 2], is_long = looks_like_long_zeros(byte);
+      is_unclear |= is_long & looks_like_long_zeros(bytes[i + 1]) & looks_like_long_zeros(bytes[i]);
+      const auto second = static_cast<uint8_t>(-is_second(i)), first = static_cast<uint8_t>(-is_long & ~second);
+      const auto length_bits = static_cast<uint8_t>((byte >= kRanks ? 3 : 63) | second);
+      low += static_cast<uint8_t>(byte & length_bits & ~first);
+      low += static_cast<uint8_t>(1 & ~first);
+      high += static_cast<uint8_t>(byte & 63 & first);
+    }
+    if (is_unclear != 0 || in_run != is_second(0)) return false;
+    offset += kBlockBytes;
+    index += low + (size_t{high} << 8);
+    in_run = is_second(kBlockBytes);
+    return true;
+  }
+  // Whether the rest of the value ends with the last register.
+  bool ends_well(std::string_view value) && {
+    while (skip_block(value)) continue;
+    while (offset < value.size()) take(value);
+    return index == kRegisters && in_run == 0;
+  }
+};
+
+// Calls visit(first register, part) for each part. All registers exist, also the first of an empty part. Returns false
+// if the value is malformed.
+template <typename Visit>
+bool for_each_part(std::string_view value, Visit visit) {
+  RunCursor cursor;
+  while (cursor.offset < value.size()) {
+    const size_t first = cursor.index;
+    const RunPart& part = cursor.take(value);
+    if (first == kRegisters || cursor.index > kRegisters) return false;
+    visit(first, part);
+  }
+  return std::move(cursor).ends_well(value);
+}
+
+struct FoundRegister {
+  uint8_t rank = 0;
+  RunCursor behind_zeros;  // the end of some run of zeros before the register's run, or the value's first run
+};
+
+// nullopt: malformed.
+std::optional<FoundRegister> find_sparse(std::string_view value, size_t index) {
+  // The cursor stays a block behind, so that it nearly always passes a run of zeros.
+  RunCursor cursor;
+  for (RunCursor ahead, next; next.skip_block(value) && next.index <= index;) cursor = std::exchange(ahead, next);
+  size_t offset = kHeaderBytes, first = 0;
+  while (cursor.offset < value.size()) {
+    const RunPart& part = cursor.take(value);
+    if (cursor.index > index) {
+      if (!std::move(cursor).ends_well(value)) break;
+      return FoundRegister{part.rank, {offset, first}};
+    }
+    const size_t ends_zeros = -static_cast<size_t>((part.rank == 0) & part.ends);  // a mask, to avoid a branch
+    offset = std::max(offset, cursor.offset & ends_zeros);
+    first = std::max(first, cursor.index & ends_zeros);
+  }
+  return std::nullopt;
 }
 
 std::string header(char form) {
@@ -109,23 +234,101 @@ void append_zeros(std::string& out, size_t length) {
   }
 }
 
+// Writes the shortest runs for a row of registers. Precondition: no rank exceeds kMaxSparseRank.
+class RunWriter {
+ public:
+  explicit RunWriter(std::string& out) : out_(out) {}
+
+  void add(uint8_t rank, size_t length) {
+    if (length == 0) return;
+    if (rank != rank_) finish();
+    rank_ = rank;
+    length_ += length;
+  }
+  void finish() {
+    if (rank_ == 0 && length_ > 0) append_zeros(out_, std::exchange(length_, 0));
+    while (length_ > 0) {
+      const size_t length = std::min(length_, kMaxRankRun);
+      out_.push_back(static_cast<char>(kRanks | (rank_ - 1) << 2 | (length - 1)));
+      length_ -= length;
+    }
+  }
+
+ private:
+  std::string& out_;
+  uint8_t rank_ = 0;
+  size_t length_ = 0;
+};
+
+// A bit for each of 64 registers, set unless it is zero.
+uint64_t used_registers(const uint8_t* registers) {
+  uint64_t used = 0;
+  for (unsigned i = 0; i < 64; i += 8) {
+    uint64_t word = 0;
+    std::memcpy(&word, registers + i, sizeof word);
+    // The sum carries into a byte's bit 6, and the product gathers those bits in its highest byte.
+    used |= ((word + 0x3f3f'3f3f'3f3f'3f3f) >> 6 & 0x0101'0101'0101'0101) * 0x0102'0408'1020'4080 >> 56 << i;
+  }
+  return used;
+}
+
 std::optional<std::string> encode_sparse(const Registers& registers) {
   std::string out = header(kSparse);
-  for (size_t index = 0; index < kRegisters;) {
-    const uint8_t rank = registers[index];
-    const size_t most = rank == 0 ? kRegisters : kMaxRankRun;
-    size_t length = 1;
-    while (length < most && index + length < kRegisters && registers[index + length] == rank) ++length;
-    if (rank > kMaxSparseRank) return std::nullopt;
-    if (rank == 0) {
-      append_zeros(out, length);
-    } else {
-      out.push_back(static_cast<char>(kRanks | (rank - 1) << 2 | (length - 1)));
+  RunWriter writer(out);
+  size_t next = 0;
+  for (size_t first = 0; first < kRegisters && out.size() <= kMaxSparseBytes; first += 64) {
+    for (uint64_t used = used_registers(&registers[first]); used != 0; used &= used - 1) {
+      const size_t index = first + static_cast<size_t>(std::countr_zero(used));
+      if (registers[index] > kMaxSparseRank) return std::nullopt;
+      writer.add(0, index - next);
+      writer.add(registers[index], 1);
+      next = index + 1;
     }
-    if (out.size() > kMaxSparseBytes) return std::nullopt;
-    index += length;
   }
-  return out;
+  writer.add(0, kRegisters - next);
+  writer.finish();
+  return out.size() <= kMaxSparseBytes ? std::optional(std::move(out)) : std::nullopt;
+}
+
+// Rewrites the runs from `from` to the zeros behind the register. No other run can join the changed ones.
+void rewrite_runs(std::string& value, const RunCursor& from, const Place& place) {
+  std::string runs;
+  RunWriter writer(runs);
+  RunCursor cursor = from;
+  while (cursor.offset < value.size()) {
+    const size_t first = cursor.index;
+    if (const RunPart& next = cursor.peek(value); first > place.index && next.rank == 0 && next.begins) break;
+    const RunPart& part = cursor.take(value);
+    if (first <= place.index && place.index < cursor.index) {
+      writer.add(part.rank, place.index - first);
+      writer.add(place.rank, 1);
+      writer.add(part.rank, cursor.index - place.index - 1);
+    } else {
+      writer.add(part.rank, part.length);
+    }
+  }
+  writer.finish();
+  value.replace(from.offset, cursor.offset - from.offset, runs);
+}
+
+// How many registers have each rank.
+using RankCounts = std::array<uint32_t, kRegisterMask + 1>;
+
+// A pass of vector comparisons for each rank that occurs is faster than an increment for each register.
+RankCounts count_ranks(const Registers& registers) {
+  constexpr size_t kLanes = 128;
+  static_assert(kRegisters / kLanes <= UINT8_MAX);
+  RankCounts counts{};
+  for (uint32_t left = kRegisters, rank = 0; left > 0 && rank < counts.size(); left -= counts[rank++]) {
+    std::array<uint8_t, kLanes> lanes{};
+    for (size_t first = 0; first < kRegisters; first += kLanes) {
+      for (size_t i = 0; i < kLanes; ++i) lanes[i] += registers[first + i] == static_cast<uint8_t>(rank);
+    }
+    uint16_t sum = 0;
+    for (const uint8_t lane : lanes) sum += lane;
+    counts[rank] = sum;
+  }
+  return counts;
 }
 
 // The paper's σ and τ: series that are summed until nothing changes any more.
@@ -153,6 +356,15 @@ double tau(double x) {
   return sum / 3;
 }
 
+uint64_t estimate(const RankCounts& with_rank) {
+  constexpr double kAlpha = 0.721347520444481703680;  // 1 / (2 ln 2)
+  constexpr double kCount = kRegisters;
+  double sum = kCount * tau((kCount - with_rank[kRankBits + 1]) / kCount);
+  for (unsigned rank = kRankBits; rank >= 1; --rank) sum = (sum + with_rank[rank]) * 0.5;
+  sum += kCount * sigma(with_rank[0] / kCount);
+  return static_cast<uint64_t>(std::llround(kAlpha * kCount * kCount / sum));
+}
+
 }  // namespace
 
 Place place_of(std::string_view element) {
@@ -171,32 +383,66 @@ bool is_value(std::string_view value) {
 
 std::optional<uint8_t> register_at(std::string_view value, size_t index) {
   if (is_dense(value)) return dense_register(value, index);
-  uint8_t found = 0;
-  const bool whole = for_each_run(value, [&](size_t first, size_t length, uint8_t rank) {
-    if (index >= first && index < first + length) found = rank;
-  });
-  return whole ? std::optional(found) : std::nullopt;
+  return find_sparse(value, index).transform([](const FoundRegister& found) { return found.rank; });
 }
 
 bool merge(std::string_view value, Registers& registers) {
   if (is_dense(value)) {
-    for (size_t i = 0; i < kRegisters; ++i) registers[i] = std::max(registers[i], dense_register(value, i));
+    with_vector_instructions([&] { merge_dense(value.data() + kHeaderBytes, registers.data()); });
     return true;
   }
-  return for_each_run(value, [&](size_t first, size_t length, uint8_t rank) {
-    for (size_t i = first; rank > 0 && i < first + length; ++i) registers[i] = std::max(registers[i], rank);
+  return for_each_part(value, [&](size_t first, RunPart part) {
+    registers[first] = std::max(registers[first], part.rank);
+    if (part.rank * (part.length - 1) == 0) return;  // as nearly always; one branch is predictable, and two are not
+    for (size_t i = first + 1; i < first + part.length; ++i) registers[i] = std::max(registers[i], part.rank);
   });
+}
+
+std::optional<uint64_t> count(std::string_view value) {
+  if (is_dense(value)) {
+    Registers registers{};
+    return merge(value, registers) ? std::optional(count(registers)) : std::nullopt;
+  }
+  RankCounts counts{};
+  if (!for_each_part(value, [&](size_t, RunPart part) { counts[part.rank] += part.length; })) return std::nullopt;
+  return estimate(counts);
+}
+
+std::optional<bool> raise_sparse(std::string& value, std::span<const Place> places) {
+  // Each edit reads the whole value. Decoding and encoding it costs about as much as this many.
+  constexpr size_t kMaxEdits = 16;
+  const auto fits = [](const Place& place) { return place.rank <= kMaxSparseRank; };
+  bool changes = false;
+  if (places.size() <= kMaxEdits && std::ranges::all_of(places, fits)) {
+    for (const Place& place : places) {
+      const std::optional<FoundRegister> found =
+          with_vector_instructions([&] { return find_sparse(value, place.index); });
+      if (!found) return std::nullopt;
+      if (place.rank <= found->rank) continue;
+      rewrite_runs(value, found->behind_zeros, place);
+      changes = true;
+    }
+    if (!changes) return false;
+    value.replace(0, kHeaderBytes, header(kSparse));
+    if (value.size() <= kMaxSparseBytes) return true;
+  }
+  Registers registers{};
+  if (!merge(value, registers)) return std::nullopt;
+  for (const Place& place : places) {
+    changes |= place.rank > registers[place.index];
+    registers[place.index] = std::max(registers[place.index], place.rank);
+  }
+  if (changes) value = encode(registers, true);
+  return changes;
 }
 
 std::string encode(const Registers& registers, bool may_be_sparse) {
   std::optional<std::string> sparse = may_be_sparse ? encode_sparse(registers) : std::nullopt;
   if (sparse) return std::move(*sparse);
   std::string out = header(kDense);
-  out.resize(kDenseBytes, '\0');
-  for (size_t i = 0; i < kRegisters; ++i) {
-    const Patch patch = dense_patch(out, {i, registers[i]});
-    out.replace(patch.offset, patch.bytes.size(), patch.bytes);
-  }
+  out.resize(kDenseBytes + 4);
+  with_vector_instructions([&] { pack_dense(registers.data(), &out[kHeaderBytes]); });
+  out.resize(kDenseBytes);
   return out;
 }
 
@@ -210,15 +456,25 @@ Patch dense_patch(std::string_view value, const Place& place) {
   return {bits.byte, std::move(bytes)};
 }
 
+std::vector<Patch> raising_patches(std::string_view value, std::span<Place> places) {
+  const auto stays = [value](const Place& place) { return place.rank <= dense_register(value, place.index); };
+  places = places.first(places.size() - std::ranges::remove_if(places, stays).size());
+  std::ranges::sort(places, {}, [](const Place& place) { return std::pair(place.index, place.rank); });
+  std::vector<Patch> patches;
+  for (size_t i = 0; i < places.size(); ++i) {
+    if (i + 1 < places.size() && places[i + 1].index == places[i].index) continue;
+    Patch patch = dense_patch(value, places[i]);
+    // Neighbours change different bits of the byte that they share.
+    if (!patches.empty() && patches.back().offset + patches.back().bytes.size() > patch.offset)
+      patch.bytes[0] = static_cast<char>(patch.bytes[0] ^ patches.back().bytes.back() ^ value[patch.offset]);
+    patches.push_back(std::move(patch));
+  }
+  if (!patches.empty() && (value[kStaleOffset] & kStale) == 0) patches.push_back({kStaleOffset, {kStale}});
+  return patches;
+}
+
 uint64_t count(const Registers& registers) {
-  constexpr double kAlpha = 0.721347520444481703680;  // 1 / (2 ln 2)
-  constexpr double kCount = kRegisters;
-  std::array<uint32_t, kRegisterMask + 1> with_rank{};
-  for (const uint8_t rank : registers) ++with_rank[rank];
-  double sum = kCount * tau((kCount - with_rank[kRankBits + 1]) / kCount);
-  for (unsigned rank = kRankBits; rank >= 1; --rank) sum = (sum + with_rank[rank]) * 0.5;
-  sum += kCount * sigma(with_rank[0] / kCount);
-  return static_cast<uint64_t>(std::llround(kAlpha * kCount * kCount / sum));
+  return estimate(with_vector_instructions([&] { return count_ranks(registers); }));
 }
 
 }  // namespace capstan::hyperloglog

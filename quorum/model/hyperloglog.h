@@ -18,8 +18,10 @@
 #include <cstddef>
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 namespace capstan::hyperloglog {
 
@@ -43,6 +45,9 @@ bool is_dense(std::string_view value);
 std::optional<uint8_t> register_at(std::string_view value, size_t index);
 // Raises each register to what the value has.
 [[nodiscard]] bool merge(std::string_view value, Registers& registers);
+std::optional<uint64_t> count(std::string_view value);
+// Raises registers of a sparse value, which becomes dense where encode() would. Returns whether any has changed.
+std::optional<bool> raise_sparse(std::string& value, std::span<const Place> places);
 
 // Sparse if that is allowed and short enough.
 std::string encode(const Registers& registers, bool may_be_sparse);
@@ -56,5 +61,8 @@ struct Patch {
 inline constexpr size_t kStaleOffset = 15;
 inline constexpr char kStale = '\x80';
 Patch dense_patch(std::string_view value, const Place& place);
+// The patches, in order, that raise these registers and mark the cached count as out of date. Empty if none rises.
+// Reorders and overwrites `places`.
+std::vector<Patch> raising_patches(std::string_view value, std::span<Place> places);
 
 }  // namespace capstan::hyperloglog

@@ -2,6 +2,7 @@
 
 #include <boost/test/unit_test.hpp>
 #include <cmath>
+#include <vector>
 
 #include "base/random.h"
 #include "base/random_testing.h"
@@ -14,6 +15,27 @@ std::string element(uint64_t number) { return "element " + std::to_string(number
 void add(Registers& registers, std::string_view what) {
   const Place place = place_of(what);
   registers[place.index] = std::max(registers[place.index], place.rank);
+}
+
+// Many neighbours with few ranks, so that runs split and join, also at both ends.
+Place crowded_place(Random& random) {
+  const size_t near = random.below(4) * (kRegisters - 20) / 3 + random.below(20);
+  return {random.chance(0.7) ? near : random.below(kRegisters),
+          static_cast<uint8_t>(1 + random.below(random.chance(0.002) ? 51 : 3))};
+}
+
+// Spells the registers with runs of any valid kind and length, as other servers may.
+std::string any_sparse_form(const Registers& registers, Random& random) {
+  std::string value = encode({}, true).substr(0, 16);
+  for (size_t i = 8; i < value.size(); ++i) value[i] = static_cast<char>(random.next());
+  for (size_t index = 0, more = 0; index < kRegisters; index += more + 1) {
+    const uint8_t rank = registers[index];
+    const size_t most = random.below(rank == 0 ? 3000 : 4);
+    for (more = 0; more < most && index + more + 1 < kRegisters && registers[index + more + 1] == rank;) ++more;
+    if (rank == 0 && (more >= 64 || random.chance(0.3))) value.push_back(static_cast<char>(0x40 | more >> 8));
+    value.push_back(static_cast<char>(rank == 0 ? more : 0x80 | (rank - 1u) << 2 | more));
+  }
+  return value;
 }
 
 }  // namespace
@@ -86,6 +108,81 @@ BOOST_AUTO_TEST_CASE(a_patch_changes_one_register) {
   });
 }
 
+BOOST_AUTO_TEST_CASE(patches_raise_neighbours_and_outdate_the_count) {
+  with_new_seeds(10, [](uint64_t seed) {
+    Random random(seed);
+    Registers registers{};
+    std::string value = encode(registers, false);
+    for (int round = 0; round < 20; ++round) {
+      const Registers before = registers;
+      std::vector<Place> places(random.below(60));
+      for (Place& place : places) {
+        place = {crowded_place(random).index, static_cast<uint8_t>(1 + random.below(51))};
+        registers[place.index] = std::max(registers[place.index], place.rank);
+      }
+      value[kStaleOffset] = 0;
+      const std::vector<Patch> patches = raising_patches(value, places);
+      BOOST_TEST_REQUIRE(patches.empty() == (registers == before), "seed " << seed);
+      for (const Patch& patch : patches) value.replace(patch.offset, patch.bytes.size(), patch.bytes);
+      BOOST_TEST_REQUIRE((patches.empty() || value == encode(registers, false)), "seed " << seed);
+    }
+  });
+}
+
+BOOST_AUTO_TEST_CASE(dense_values_merge_register_by_register) {
+  with_new_seeds(10, [](uint64_t seed) {
+    Random random(seed);
+    std::string value = encode({}, false);
+    for (size_t i = 8; i < value.size(); ++i) value[i] = static_cast<char>(random.next());
+    Registers registers{}, expected{};
+    for (size_t i = 0; i < kRegisters; ++i) {
+      registers[i] = static_cast<uint8_t>(random.below(64));
+      expected[i] = std::max(registers[i], *register_at(value, i));
+    }
+    BOOST_TEST_REQUIRE(merge(value, registers));
+    BOOST_TEST_REQUIRE((registers == expected), "seed " << seed);
+  });
+}
+
+BOOST_AUTO_TEST_CASE(raising_a_sparse_value_equals_encoding_its_registers) {
+  with_new_seeds(10, [](uint64_t seed) {
+    Random random(seed);
+    Registers registers{};
+    for (uint64_t left = random.below(2) * 1500; left > 0; --left) add(registers, element(random.next()));
+    std::string value = encode(registers, true);
+    for (int round = 0; round < 100 && !is_dense(value); ++round) {
+      std::vector<Place> places(random.below(random.chance(0.9) ? 4 : 30));
+      const Registers before = registers;
+      for (Place& place : places) {
+        place = crowded_place(random);
+        registers[place.index] = std::max(registers[place.index], place.rank);
+      }
+      BOOST_TEST_REQUIRE(raise_sparse(value, places).value() == (registers != before), "seed " << seed);
+      BOOST_TEST_REQUIRE((value == encode(registers, true)), "seed " << seed);
+    }
+    BOOST_TEST(count(value).value() == count(registers), "seed " << seed);
+  });
+}
+
+BOOST_AUTO_TEST_CASE(runs_that_are_not_the_shortest_are_read_and_raised) {
+  with_new_seeds(10, [](uint64_t seed) {
+    Random random(seed);
+    Registers registers{};
+    for (int round = 0; round < 60; ++round) {
+      std::string value = any_sparse_form(registers, random);
+      BOOST_TEST_REQUIRE(count(value).value() == count(registers), "seed " << seed);
+      Place place = crowded_place(random);
+      place.rank = std::min<uint8_t>(place.rank, 32);
+      BOOST_TEST_REQUIRE(register_at(value, place.index).value() == registers[place.index], "seed " << seed);
+      const bool changes = raise_sparse(value, {&place, 1}).value();
+      BOOST_TEST_REQUIRE((!changes || value[kStaleOffset] == kStale), "seed " << seed);
+      registers[place.index] = std::max(registers[place.index], place.rank);
+      Registers back{};
+      BOOST_TEST_REQUIRE((merge(value, back) && back == registers), "seed " << seed);
+    }
+  });
+}
+
 BOOST_AUTO_TEST_CASE(any_bytes_are_read_or_refused) {
   with_new_seeds(3000, [](uint64_t seed) {
     Random random(seed);
@@ -100,6 +197,9 @@ BOOST_AUTO_TEST_CASE(any_bytes_are_read_or_refused) {
     Registers registers{};
     const bool whole = merge(value, registers);
     BOOST_TEST_REQUIRE(register_at(value, random.below(kRegisters)).has_value() == whole);
+    BOOST_TEST_REQUIRE(count(value).has_value() == whole);
+    const Place place = crowded_place(random);
+    BOOST_TEST_REQUIRE(raise_sparse(value, {&place, 1}).has_value() == whole);
   });
 }
 
