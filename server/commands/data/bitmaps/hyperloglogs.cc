@@ -1,5 +1,9 @@
 // PFADD, PFCOUNT, PFMERGE: strings as HyperLogLogs (quorum/model/hyperloglog.h).
+#include <absl/container/inlined_vector.h>
+
+#include <span>
 #include <string>
+#include <vector>
 
 #include "quorum/model/hyperloglog.h"
 #include "server/commands/data/common/arguments.h"
@@ -21,57 +25,47 @@ Outcome reply_changes(Call& call, const KeyRef& key, bool changes) {
   return Outcome::kDone;
 }
 
-// Of a value that is no dense one, or missing: all registers are read and written.
-Outcome add_to_sparse(Call& call, const KeyRef& key, const StringRead& read) {
-  bool changes = read.lookup == Lookup::kMissing;
-  for (size_t i = 2; i < call.args.size() && !changes; ++i) {
-    const hyperloglog::Place place = hyperloglog::place_of(call.args[i]);
-    const std::optional<uint8_t> rank = hyperloglog::register_at(read.value, place.index);
-    if (!rank) return reply_malformed(call);
-    changes = place.rank > *rank;
-  }
-  if (changes) {
-    Registers registers{};
-    if (read.lookup == Lookup::kFound && !hyperloglog::merge(read.value, registers)) return reply_malformed(call);
-    for (size_t i = 2; i < call.args.size(); ++i) {
-      const hyperloglog::Place place = hyperloglog::place_of(call.args[i]);
-      registers[place.index] = std::max(registers[place.index], place.rank);
-    }
-    call.eval().version_editor().store_hyperloglog(key, call.eval().keep(hyperloglog::encode(registers, true)));
-  }
+using AddedPlaces = std::span<hyperloglog::Place>;
+
+// Of a value that is no dense one, or missing. The whole value is written.
+Outcome add_to_sparse(Call& call, const KeyRef& key, const StringRead& read, AddedPlaces places) {
+  static const std::string kEmpty = hyperloglog::encode({}, true);
+  const bool is_new = read.lookup == Lookup::kMissing;
+  std::string value(is_new ? std::string_view(kEmpty) : read.value);
+  const std::optional<bool> raised = hyperloglog::raise_sparse(value, places);
+  if (!raised) return reply_malformed(call);
+  const bool changes = is_new || *raised;
+  if (changes) call.eval().version_editor().store_hyperloglog(key, call.eval().keep(value));
   return reply_changes(call, key, changes);
 }
 
 // In place where possible: a register costs the bytes that it lies in.
-Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value) {
-  std::string changed(value);
+Outcome add_to_dense(Call& call, const KeyRef& key, std::string_view value, AddedPlaces places) {
+  const std::vector<hyperloglog::Patch> patches = hyperloglog::raising_patches(value, places);
+  if (patches.empty()) return reply_changes(call, key, false);
   VersionEditor& editor = call.eval().version_editor();
-  const bool in_place = editor.may_splice_registers(key);
-  const auto write = [&](size_t offset, std::string_view bytes) {
-    changed.replace(offset, bytes.size(), bytes);
-    if (in_place) call.eval().strings().splice(key, offset, call.eval().keep(bytes));
-  };
-  bool changes = false;
-  for (size_t i = 2; i < call.args.size(); ++i) {
-    const hyperloglog::Place place = hyperloglog::place_of(call.args[i]);
-    if (place.rank <= *hyperloglog::register_at(changed, place.index)) continue;
-    const hyperloglog::Patch patch = hyperloglog::dense_patch(changed, place);
-    write(patch.offset, patch.bytes);
-    changes = true;
+  if (editor.may_splice_registers(key)) {
+    for (const auto& [offset, bytes] : patches) call.eval().strings().splice(key, offset, call.eval().keep(bytes));
+  } else {
+    std::string changed(value);
+    for (const auto& [offset, bytes] : patches) changed.replace(offset, bytes.size(), bytes);
+    editor.store_hyperloglog(key, call.eval().keep(changed));
   }
-  const bool was_current = (changed[hyperloglog::kStaleOffset] & hyperloglog::kStale) == 0;
-  if (changes && was_current) write(hyperloglog::kStaleOffset, {&hyperloglog::kStale, 1});
-  if (changes && !in_place) editor.store_hyperloglog(key, call.eval().keep(changed));
-  return reply_changes(call, key, changes);
+  return reply_changes(call, key, true);
 }
 
 Outcome pfadd(Call& call) {
   const KeyRef key = call.key(1);
   const StringRead read = call.eval().strings().get(key);
   if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
-  if (read.lookup == Lookup::kMissing) return add_to_sparse(call, key, read);
-  if (!hyperloglog::is_value(read.value)) return reply_no_value(call);
-  return hyperloglog::is_dense(read.value) ? add_to_dense(call, key, read.value) : add_to_sparse(call, key, read);
+  const bool exists = read.lookup == Lookup::kFound;
+  if (exists && !hyperloglog::is_value(read.value)) return reply_no_value(call);
+  const size_t elements = call.args.size() - 2;
+  call.eval().memory().expect(elements * sizeof(hyperloglog::Place));
+  absl::InlinedVector<hyperloglog::Place, 16> places(elements);
+  for (size_t i = 0; i < elements; ++i) places[i] = hyperloglog::place_of(call.args[2 + i]);
+  if (exists && hyperloglog::is_dense(read.value)) return add_to_dense(call, key, read.value, AddedPlaces(places));
+  return add_to_sparse(call, key, read, AddedPlaces(places));
 }
 
 // Raises the registers to those of all keys from `first` on. nullopt: done; else the outcome, which is replied.
