@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "quorum/model/hyperloglog.h"
+#include "server/commands/data/bitmaps/count_cache.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/eval/version_editor.h"
 
@@ -81,7 +82,21 @@ std::optional<Outcome> merge_keys(Call& call, size_t first, Registers& registers
   return std::nullopt;
 }
 
+Outcome count_one(Call& call, const KeyRef& key) {
+  constexpr size_t kCacheBytes = 2 << 20;  // about 170 dense values
+  thread_local CountCache cache(kCacheBytes);
+  const StringRead read = call.eval().strings().get(key);
+  if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
+  const bool exists = read.lookup == Lookup::kFound;
+  if (exists && !hyperloglog::is_value(read.value)) return reply_no_value(call);
+  const std::optional<uint64_t> count = exists ? cache.count(key.hash, read.value) : 0;
+  if (!count) return reply_malformed(call);
+  call.reply().integer(static_cast<int64_t>(*count));
+  return Outcome::kDone;
+}
+
 Outcome pfcount(Call& call) {
+  if (call.args.size() == 2) return count_one(call, call.key(1));
   Registers registers{};
   bool any_dense = false;
   if (const std::optional<Outcome> failed = merge_keys(call, 1, registers, any_dense)) return *failed;
