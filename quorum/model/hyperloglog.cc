@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "base/bytes.h"
-#include "quorum/model/vector_instructions.h"
+#include "base/vector_instructions.h"
 
 namespace capstan::hyperloglog {
 namespace {

@@ -5,6 +5,7 @@
 #include "lmdb-store/backend/lmdb_environment.h"
 #include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/commands/data/bitmaps/count_cache.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/node.h"
@@ -51,6 +52,7 @@ MemoryCharges measure_charges(Worker& worker, uint64_t clients_bytes) {
   charges[MemoryShare::kLinks] += worker.outbox().memory_bytes() + worker.host().mailbox().spare_bytes();
   charges[MemoryShare::kReceipts] += executor.receipts().memory_bytes();
   charges[MemoryShare::kScripts] += worker.host().turn().scripts().lua_bytes() + lua_resolver_bytes();
+  charges[MemoryShare::kIndexes] += CountCache::of_this_thread().bytes();
   charges[MemoryShare::kJson] += json::cached_bytes();
   charges[MemoryShare::kHttp] += worker.clients().shares().http.buffers().all_bytes();
   charges[MemoryShare::kClients] += clients_bytes;

@@ -5,7 +5,7 @@
 #include <functional>
 #include <string>
 
-#include "quorum/model/vector_instructions.h"
+#include "base/vector_instructions.h"
 #include "server/commands/data/bitmaps/bits.h"
 #include "server/commands/data/bitmaps/string_pieces.h"
 #include "server/commands/data/common/arguments.h"

@@ -4,7 +4,7 @@
 #include <cstring>
 
 #include "base/bytes.h"
-#include "quorum/model/vector_instructions.h"
+#include "base/vector_instructions.h"
 #include "resp/number.h"
 
 namespace capstan {

@@ -4,6 +4,11 @@
 
 namespace capstan {
 
+CountCache& CountCache::of_this_thread() {
+  thread_local CountCache cache(2 << 20);  // about 170 dense values
+  return cache;
+}
+
 std::optional<uint64_t> CountCache::count(uint64_t key_hash, std::string_view value) {
   const auto found = entries_.find(key_hash);
   const bool is_known = found != entries_.end();

@@ -1,5 +1,5 @@
 // Remembers the counts of HyperLogLogs, since PFCOUNT writes nothing into their headers. A count is reused only for
-// exactly the bytes that it came from. So no write, merge or rollback has to tell the cache. One for each thread.
+// exactly the bytes that it came from. So no write, merge or rollback has to tell the cache.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -15,6 +15,7 @@ namespace capstan {
 class CountCache {
  public:
   explicit CountCache(size_t max_bytes) : max_bytes_(max_bytes) {}
+  static CountCache& of_this_thread();
 
   // As hyperloglog::count(). A value replaces the earlier one with the same `key_hash`.
   std::optional<uint64_t> count(uint64_t key_hash, std::string_view value);

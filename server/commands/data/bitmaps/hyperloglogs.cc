@@ -83,13 +83,11 @@ std::optional<Outcome> merge_keys(Call& call, size_t first, Registers& registers
 }
 
 Outcome count_one(Call& call, const KeyRef& key) {
-  constexpr size_t kCacheBytes = 2 << 20;  // about 170 dense values
-  thread_local CountCache cache(kCacheBytes);
   const StringRead read = call.eval().strings().get(key);
   if (read.lookup == Lookup::kWrongType) return reply_wrong_type(call);
   const bool exists = read.lookup == Lookup::kFound;
   if (exists && !hyperloglog::is_value(read.value)) return reply_no_value(call);
-  const std::optional<uint64_t> count = exists ? cache.count(key.hash, read.value) : 0;
+  const std::optional<uint64_t> count = exists ? CountCache::of_this_thread().count(key.hash, read.value) : 0;
   if (!count) return reply_malformed(call);
   call.reply().integer(static_cast<int64_t>(*count));
   return Outcome::kDone;
