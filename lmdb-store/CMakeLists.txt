@@ -8,7 +8,7 @@ capstan_tests(lmdb-store QUICK rows/row_key_test.cc collections/sequence_test.cc
           collections/collection_join_test.cc collections/element_codec_test.cc io/file_test.cc io/disk_budget_test.cc
           journal/journal_failure_test.cc journal/journal_format_test.cc
     BATCH collections/inner_page_test.cc journal/journal_property_test.cc journal/journal_recovery_test.cc
-          journal/journal_test.cc
+          journal/journal_test.cc collections/inline_batch_test.cc
     BATCH backend/lmdb_rewrite_test.cc keyspace/keyspace_damage_test.cc rows/lost_keys_test.cc
           keyspace/cache_budget_test.cc keyspace/collection_cache_test.cc keyspace/damage_tracker_test.cc
           keyspace/database_clearer_test.cc keyspace/expiry_index_test.cc keyspace/flusher_test.cc

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/number_text.h"
+#include "lmdb-store/collections/inline_batch.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/stored_string.h"
 #include "quorum/model/blind_increment.h"
@@ -192,13 +193,18 @@ bool KeyJoin::join_collection(KeyTarget& target, const KeyEffect& effect, const 
     form.kind = kind.value_or(old);
   }
   InlineElements small(form);
-  // Each inline put searches all elements, so many puts go to pages from the start.
+  // So many puts cannot stay inline, so they go to pages from the start.
   const bool moves = !form.large && puts_many(effect);
+  std::optional<InlineBatch> batch;
+  if (!form.large && !moves && effect.elements.size() >= InlineBatch::kMinChanges)
+    batch.emplace(form, effect.elements.size());
   Elements& elements = moves        ? writer_.move_to_pages(target, form, small)
                        : form.large ? static_cast<Elements&>(collections_.open(form, target.row->sort_key))
+                       : batch      ? static_cast<Elements&>(*batch)
                                     : small;
   CollectionJoin join(form, elements, logs_, target.hash, meta_.applied());
   const bool changed = join.apply(effect, head, replay);
+  if (batch) batch->pack();
   if (changed || (starts_empty && present) || moves) writer_.store_collection(target, form, elements, before);
   return true;
 }
