@@ -16,23 +16,28 @@ constexpr uint64_t kNoSortKey = UINT64_MAX;
 class StoredRows {
  public:
   StoredRows(ReadView& view, uint64_t from) : cursor_(view.cursor(Table::kKeys)) {
-    valid_ = cursor_->seek(word_prefix(from));
+    moved(cursor_->seek(word_prefix(from)));
   }
-  uint64_t sort_key() const { return valid_ ? load_be64(cursor_->key().data()) : kNoSortKey; }
+  uint64_t sort_key() const { return sort_key_; }
   uint64_t sort_key_in(size_t bucket) const {
-    const uint64_t key = sort_key();
-    return key != kNoSortKey && DirtySet::bucket_of(key) == bucket ? key : kNoSortKey;
+    return sort_key_ != kNoSortKey && DirtySet::bucket_of(sort_key_) == bucket ? sort_key_ : kNoSortKey;
   }
   StoredRow row() const {
-    const Result<StoredRow> row = decode_row(cursor_->key(), cursor_->value());
+    const Result<StoredRow> row = decode_row(key_, cursor_->value());
     CHECK(row.ok(), row.error().message);
     return *row;
   }
-  void next() { valid_ = cursor_->next(); }
+  void next() { moved(cursor_->next()); }
 
  private:
+  void moved(bool valid) {
+    key_ = valid ? cursor_->key() : std::string_view();
+    sort_key_ = valid ? load_be64(key_.data()) : kNoSortKey;
+  }
+
   std::unique_ptr<Cursor> cursor_;
-  bool valid_ = false;
+  std::string_view key_;
+  uint64_t sort_key_ = kNoSortKey;
 };
 
 bool has_whole_value(std::string_view payload) {
@@ -54,8 +59,12 @@ void KeyScanner::add_if_visible(const StoredRow& row, int64_t now_ms, std::vecto
         {.name = std::string(row.id), .value_bytes = has_whole_value(row.payload) ? row.payload.size() : 0});
   if (!lost_.empty() && lost_.contains(row.word)) return;
   const KeyInfo key = reader_.info(row.payload, now_ms);
-  if (key.exists && !key.expired)
-    out.push_back({std::string(row.id), key.kind, key.expire_at_ms, key.first_deadline_ms});
+  if (!key.exists || key.expired) return;
+  ScannedKey& added = out.emplace_back();  // filled in place, because moving its strings costs as much as the rest
+  added.name.append(row.id);
+  added.kind = key.kind;
+  added.expire_at_ms = key.expire_at_ms;
+  added.first_deadline_ms = key.first_deadline_ms;
 }
 
 // A bucket's unflushed rows from a sort key on, in key order, including absent ones. Returns at least `count` if there
@@ -64,7 +73,9 @@ void KeyScanner::add_if_visible(const StoredRow& row, int64_t now_ms, std::vecto
 std::vector<TableRow*> KeyScanner::changed_rows(size_t bucket, uint64_t from, size_t count, const FlushJob* running) {
   const auto before = [](const TableRow* row, uint64_t sort_key) { return row->sort_key < sort_key; };
   const DirtySet::Rows& dirty = rows_.dirty().sorted_key_rows(bucket);
-  const auto first = std::lower_bound(dirty.begin(), dirty.end(), from, before);
+  // Each step of a search waits for memory, and only the first bucket of a scan needs one.
+  const bool is_first_bucket = bucket == DirtySet::bucket_of(from);
+  const auto first = is_first_bucket ? std::lower_bound(dirty.begin(), dirty.end(), from, before) : dirty.begin();
   const DirtySet::Bucket* flushing = running ? running->bucket(bucket) : nullptr;
   if (!flushing || flushing->keys.empty()) {
     auto end = first + static_cast<ptrdiff_t>(std::min(count, static_cast<size_t>(dirty.end() - first)));
@@ -92,13 +103,16 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
   const bool cleared = rows_.cleared(database) || (running && running->cleared[database]);
   StoredRows stored(*view, cleared ? kNoSortKey : from);
   constexpr uint64_t kMaxNameBytes = 4 << 20;
+  constexpr size_t kRowsAhead = 8;  // a processor drops prefetches if it has too many at once
+  constexpr size_t kMaxReservedKeys = 2048;
+  if (out.empty()) out.reserve(std::min(count, kMaxReservedKeys) + 1);
   size_t visited = 0;
   uint64_t name_bytes = 0;
   uint64_t last_position = UINT64_MAX;
   for (size_t bucket = DirtySet::bucket_of(from); bucket / DirtySet::kBucketsPerDatabase == database; ++bucket) {
     const std::vector<TableRow*> changed = changed_rows(bucket, from, count - std::min(visited, count), running);
-    for (const TableRow* const row : changed) row->prefetch();
-    for (size_t i = 0;;) {
+    for (size_t i = 0, prefetched = 0;;) {
+      for (; prefetched < std::min(i + kRowsAhead, changed.size()); ++prefetched) changed[prefetched]->prefetch();
       const uint64_t at = std::min(i < changed.size() ? changed[i]->sort_key : kNoSortKey, stored.sort_key_in(bucket));
       if (at == kNoSortKey) break;
       if ((visited >= count || payload_bytes == 0 || name_bytes >= kMaxNameBytes) &&
