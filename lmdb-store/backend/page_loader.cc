@@ -9,6 +9,7 @@
 #include <bit>
 #include <utility>
 
+#include "base/prefetch.h"
 #include "base/random.h"
 #include "lmdb-store/backend/lmdb_page_format.h"
 #include "lmdb-store/io/fault_guard.h"
@@ -53,6 +54,20 @@ uint64_t spare_leaf_bytes(std::string_view page) {
   const size_t entry_bytes = (page.size() - std::min(nodes_start(page), page.size())) / node_count(page) + 2;
   const size_t capacity = std::max((page.size() - kIndexOffset) / entry_bytes, node_count(page));
   return page.size() - page.size() * node_count(page) / capacity;
+}
+
+// It reads the leaf only if the key points into it, because any other page may be on disk.
+bool is_first_key(std::string_view leaf, std::string_view key) {
+  const size_t offset = reinterpret_cast<uintptr_t>(key.data()) - reinterpret_cast<uintptr_t>(leaf.data());
+  if (offset >= leaf.size() || node_count(leaf) == 0) return false;
+  const std::optional<PageNode> first = node_at(leaf, 0);
+  return first && first->key.data() == key.data();
+}
+
+// Into the processor's caches. It does nothing for a page that is not mapped in.
+void prefetch_page(std::string_view page) {
+  constexpr size_t kCacheLineBytes = 64;
+  for (size_t offset = 0; offset < page.size(); offset += kCacheLineBytes) prefetch_line(page.data() + offset);
 }
 
 }  // namespace
@@ -309,6 +324,18 @@ bool PageLoader::load_in_order(std::string_view table_record, std::string_view k
 
 void PageLoader::walk_to_key(std::string_view table_record, std::string_view key) {
   (void)run_guarded([&] {
+    // A walk has usually come to the first key of the next leaf, which needs no search.
+    if (in_branch_.page != 0 && !mapped_page(in_branch_.page).empty()) {
+      const std::string_view parent = mapped_page(in_branch_.page);
+      const size_t next = in_branch_.index + 1;
+      const Run below = run_below(parent, next);
+      if (const std::string_view leaf = mapped_page(below.first); below.pages != 0 && is_first_key(leaf, key)) {
+        walk_to(parent, next);
+        walk_to(leaf, 0);
+        if (const Run after = run_below(parent, next + 1); after.pages != 0) prefetch_page(mapped_page(after.first));
+        return;
+      }
+    }
     const uint64_t root = root_page(table_record);
     const auto [parent, index] = parent_of_leaf(root, key);
     const std::string_view page = mapped_page(parent.empty() ? root : run_below(parent, index).first);
