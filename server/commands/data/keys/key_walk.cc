@@ -2,9 +2,12 @@
 
 #include <algorithm>
 
+#include "server/commands/data/keys/pattern_literals.h"
+
 namespace capstan {
 
 Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
+  const PatternLiterals literals(filter.pattern.value_or("*"));
   uint64_t looked_at = 0;
   while (true) {
     const uint64_t positions = std::min(stride_, kSliceBudget);
@@ -16,7 +19,9 @@ Outcome KeyWalk::advance(Call& call, const KeyFilter& filter) {
     remaining_ -= std::min<uint64_t>(remaining_, found_.size());
     // Removed keys leave positions behind for a while; the more of them in a row, the longer the next stride.
     stride_ = found_.empty() ? 2 * positions : remaining_;
-    std::erase_if(found_, [&filter](const Scanned& scanned) { return !filter.matches(scanned.key, scanned.kind); });
+    std::erase_if(found_, [&](const Scanned& scanned) {
+      return !literals.may_match(scanned.key) || !filter.matches(scanned.key, scanned.kind);
+    });
     if (cursor_ == 0 || remaining_ == 0) return Outcome::kDone;
     keep_found(call.reply().protocol());
     if (looked_at >= kSliceBudget && call.state != nullptr) return Outcome::kAgain;
