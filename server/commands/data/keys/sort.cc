@@ -6,6 +6,7 @@
 #include <cmath>
 #include <cstdlib>
 #include <deque>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -258,7 +259,7 @@ Outcome store(Call& call, const KeyRef& key, std::span<const std::optional<std::
 
 // --- in slices
 
-// A heapsort, because it can stop anywhere.
+// A merge sort: each slice becomes a sorted run, and a heap merges the runs, so it can stop anywhere.
 class SlicedSort final : public SlicedResult {
  public:
   // Reads, skips or outputs up to `budget` elements. Returns whether work remains.
@@ -271,26 +272,15 @@ class SlicedSort final : public SlicedResult {
         output(call, item.element);
       return items < wanted.count;
     }
-    const auto comes_later = [&options](const Weighed& a, const Weighed& b) {
-      return options.descending ? a < b : b < a;
-    };
     if (read_ < size) {
-      for (const Item& item : read_items(call, key, size, read_, std::min(budget, size - read_), false)) {
-        const std::optional<double> score = options.alpha ? 0.0 : score_of(item.element);
-        failed_ = !score;
-        if (!score) return false;
-        heap_.emplace_back(*score, item.element);
-        working_bytes += sizeof(Weighed) + item.element.size();
-        std::push_heap(heap_.begin(), heap_.end(), comes_later);
-        ++read_;
-      }
-      return true;
+      const std::vector<Item> slice = read_items(call, key, size, read_, std::min(budget, size - read_), false);
+      failed_ = !add_run(slice, options, wanted.first + wanted.count);
+      read_ += slice.size();
+      return !failed_;
     }
-    for (; budget > 0 && items < wanted.count; --budget) {
-      std::pop_heap(heap_.begin(), heap_.end(), comes_later);
-      if (size - heap_.size() >= wanted.first) output(call, heap_.back().second);
-      working_bytes -= sizeof(Weighed) + heap_.back().second.size();
-      heap_.pop_back();
+    for (; budget > 0 && items < wanted.count; --budget, ++merged_) {
+      if (merged_ >= wanted.first) output(call, runs_.front().first.id);
+      drop_first(options);
     }
     return items < wanted.count;
   }
@@ -299,15 +289,76 @@ class SlicedSort final : public SlicedResult {
   bool failed() const { return failed_; }
 
  private:
-  using Weighed = std::pair<double, std::string>;
+  // The word is the score, or with ALPHA the first bytes. The id is the element.
+  using Place = lmdb_store::Place;
+  using Weighed = std::pair<uint64_t, std::string>;
+  struct Run {
+    Place first;
+    std::unique_ptr<std::deque<Weighed>> elements;  // never empty; it frees its memory as the reply grows
+
+    void note_first() { first = {elements->front().first, elements->front().second}; }
+  };
+
+  static bool comes_before(const Place& a, const Place& b, bool descending) {
+    if (a.word != b.word) return (a.word < b.word) != descending;
+    return descending ? b.id < a.id : a.id < b.id;
+  }
+  static auto heap_order(const SortOptions& options) {
+    return [descending = options.descending](const Run& a, const Run& b) {
+      return comes_before(b.first, a.first, descending);
+    };
+  }
+
+  // Keeps only the first `limit` elements in sorted order. Returns false if an element is not a number.
+  bool add_run(std::span<const Item> slice, const SortOptions& options, uint64_t limit) {
+    std::vector<Place> places;
+    places.reserve(slice.size());
+    for (const Item& item : slice) {
+      if (options.alpha) {
+        places.push_back({lmdb_store::place_by_position(item.element).word, item.element});
+      } else if (const std::optional<double> score = score_of(item.element)) {
+        places.push_back(lmdb_store::place_by_score(*score, item.element));
+      } else {
+        return false;
+      }
+    }
+    const auto before = [descending = options.descending](const Place& a, const Place& b) {
+      return comes_before(a, b, descending);
+    };
+    if (limit < places.size()) {
+      std::nth_element(places.begin(), places.begin() + static_cast<ptrdiff_t>(limit), places.end(), before);
+      places.resize(limit);
+    }
+    if (places.empty()) return true;
+    std::sort(places.begin(), places.end(), before);
+    Run& run = runs_.emplace_back(Place(), std::make_unique<std::deque<Weighed>>());
+    for (const Place& place : places) {
+      run.elements->emplace_back(place.word, place.id);
+      working_bytes += sizeof(Weighed) + place.id.size();
+    }
+    run.note_first();
+    std::push_heap(runs_.begin(), runs_.end(), heap_order(options));
+    return true;
+  }
+
+  void drop_first(const SortOptions& options) {
+    std::pop_heap(runs_.begin(), runs_.end(), heap_order(options));
+    Run& run = runs_.back();
+    working_bytes -= sizeof(Weighed) + run.first.id.size();
+    run.elements->pop_front();
+    if (run.elements->empty()) return runs_.pop_back();
+    run.note_first();
+    std::push_heap(runs_.begin(), runs_.end(), heap_order(options));
+  }
 
   void output(Call& call, std::string_view element) {
     writer ? writer->add({{}, element}) : call.reply().bulk(element);
     ++items;
   }
 
-  std::deque<Weighed> heap_;
+  std::vector<Run> runs_;  // a heap
   uint64_t read_ = 0;
+  uint64_t merged_ = 0;
   bool failed_ = false;
 };
 
