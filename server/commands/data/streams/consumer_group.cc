@@ -1,6 +1,8 @@
 #include "server/commands/data/streams/consumer_group.h"
 
-#include <set>
+#include <absl/container/flat_hash_set.h>
+
+#include <utility>
 
 #include "base/hash.h"
 
@@ -218,22 +220,31 @@ int64_t ConsumerGroup::last_seen_ms(const StreamConsumer& consumer) {
   return std::max(consumer.seen_ms, elements().evaluation().consumer_polls().last_ms(poll_id(consumer.name)));
 }
 
-// The index lacks consumers whose entries an earlier release delivered, or that survived a concurrent DEL.
+// A name from the index takes two look-ups, so it first reads as many consumers as that would cost. The index lacks
+// consumers whose entries an earlier release delivered, or that survived a concurrent DEL.
 void ConsumerGroup::find_names(ConsumerNames& names) {
-  std::set<uint64_t> missing;
+  constexpr uint64_t kConsumersPerName = 4;
+  absl::flat_hash_set<uint64_t> missing(names.size());
+  for (const auto& [number, name] : names) {
+    if (number != kNoConsumer) missing.insert(number);
+  }
+  const auto read_consumers = [&](uint64_t limit) {
+    if (missing.empty()) return;
+    const StreamKey section = prefix(StreamSection::kConsumers);
+    elements().scan(section, section.end(), [&](const Element& element) {
+      const uint64_t number = Decoder(element.value).varint();
+      if (missing.erase(number) != 0) names[number] = element.id.substr(StreamKey::kNameOffset);
+      return !missing.empty() && --limit > 0;
+    });
+  };
+  read_consumers(kConsumersPerName * missing.size());
   for (auto& [number, name] : names) {
-    if (number == kNoConsumer) continue;
+    if (!missing.contains(number)) continue;
     name = elements().find(name_key(number).view()).value_or("");
     const std::optional<StreamConsumer> consumer = find_consumer(name);
-    if (!consumer || consumer->number != number) missing.insert(number);
+    if (consumer && consumer->number == number) missing.erase(number);
   }
-  if (missing.empty()) return;
-  const StreamKey section = prefix(StreamSection::kConsumers);
-  elements().scan(section, section.end(), [&](const Element& element) {
-    const uint64_t number = Decoder(element.value).varint();
-    if (missing.erase(number) != 0) names[number] = element.id.substr(StreamKey::kNameOffset);
-    return !missing.empty();
-  });
+  read_consumers(UINT64_MAX);
 }
 
 ConsumerGroup::ConsumerNames ConsumerGroup::owner_names(std::span<const PendingEntry> entries) {
@@ -243,14 +254,21 @@ ConsumerGroup::ConsumerNames ConsumerGroup::owner_names(std::span<const PendingE
   return names;
 }
 
+// The entries of one owner end at the rank where those of the next begin.
 std::map<std::string, uint64_t> ConsumerGroup::owners() {
+  const StreamKey section = prefix(StreamSection::kPendingByConsumer);
   ConsumerNames names;
-  elements().for_each_number(prefix(StreamSection::kPendingByConsumer),
-                             [&](uint64_t number) { names.try_emplace(number); });
-  names.erase(kNoConsumer);
+  absl::InlinedVector<uint64_t, 16> sizes;  // in the order of `names`
+  uint64_t first = elements().rank(section);
+  elements().for_each_number(section, [&](uint64_t number) {
+    if (number == kNoConsumer) return;
+    const uint64_t end = elements().rank(section.with(number).end());
+    names.try_emplace(names.end(), number);
+    sizes.push_back(end - std::exchange(first, end));
+  });
   find_names(names);
   std::map<std::string, uint64_t> counts;
-  for (auto& [number, name] : names) counts.emplace(std::move(name), elements().count(consumer_prefix(number)));
+  for (size_t i = 0; auto& [number, name] : names) counts.emplace(std::move(name), sizes[i++]);
   return counts;
 }
 
@@ -278,10 +296,8 @@ uint64_t ConsumerGroup::pending_count(const StreamInterval& interval) {
 
 StreamInterval ConsumerGroup::pending_bounds() {
   const StreamKey section = prefix(StreamSection::kPending);
-  const auto id_at = [&](uint64_t rank) {
-    return read_stream_id(elements().at(rank).id.substr(section.view().size()));
-  };
-  return {id_at(elements().rank(section)), id_at(elements().rank(section.end()) - 1)};
+  const StreamId first = first_id(section, {}).value();
+  return {first, read_stream_id(elements().at(elements().rank(section.end()) - 1).id.substr(section.view().size()))};
 }
 
 std::optional<PendingEntry> ConsumerGroup::find_pending(StreamId id) {
