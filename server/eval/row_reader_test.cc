@@ -27,12 +27,14 @@ BOOST_AUTO_TEST_CASE(rows_on_disk_are_reported_or_read_at_once) {
   BOOST_TEST(!evaluation().strings().resident(key, lmdb_store::kChunkBytes));
   BOOST_TEST(rows.missing().size() == 2);
 
-  const lmdb_store::ColdReadScope scope(&keyspace().rows().store());
-  begin();
-  BOOST_CHECK_THROW(evaluation().strings().range(key, 0, 1), lmdb_store::ColdData);
-  BOOST_TEST(rows.missing().size() == 1, "only the chunk that is read");
-  BOOST_CHECK_THROW(evaluation().strings().splice(key, 0, "y"), lmdb_store::ColdData);
-  BOOST_TEST(!record().has_effect());
+  {
+    const lmdb_store::ColdReadScope scope(&keyspace().rows().store());
+    begin();
+    BOOST_CHECK_THROW(evaluation().strings().range(key, 0, 1), lmdb_store::ColdData);
+    BOOST_TEST(rows.missing().size() == 1, "only the chunk that is read");
+    BOOST_CHECK_THROW(evaluation().strings().splice(key, 0, "y"), lmdb_store::ColdData);
+    BOOST_TEST(!record().has_effect());
+  }
 
   begin();
   rows.read_at_once(true);
