@@ -381,11 +381,6 @@ bool is_value(std::string_view value) {
   return value[kFormOffset] == kSparse || (value[kFormOffset] == kDense && value.size() == kDenseBytes);
 }
 
-std::optional<uint8_t> register_at(std::string_view value, size_t index) {
-  if (is_dense(value)) return dense_register(value, index);
-  return find_sparse(value, index).transform([](const FoundRegister& found) { return found.rank; });
-}
-
 bool merge(std::string_view value, Registers& registers) {
   if (is_dense(value)) {
     with_vector_instructions([&] { merge_dense(value.data() + kHeaderBytes, registers.data()); });

@@ -42,7 +42,6 @@ Place place_of(std::string_view element);
 bool is_value(std::string_view value);
 bool is_dense(std::string_view value);
 // Precondition of those below: is_value(). nullopt, false: it is malformed.
-std::optional<uint8_t> register_at(std::string_view value, size_t index);
 // Raises each register to what the value has.
 [[nodiscard]] bool merge(std::string_view value, Registers& registers);
 std::optional<uint64_t> count(std::string_view value);

@@ -17,6 +17,31 @@ void add(Registers& registers, std::string_view what) {
   registers[place.index] = std::max(registers[place.index], place.rank);
 }
 
+// A plain decoder, which shares no code with the one under test. nullopt: the value is malformed.
+std::optional<uint8_t> register_at(std::string_view value, size_t index) {
+  const std::string_view body = value.substr(16);
+  const auto byte_at = [body](size_t i) -> unsigned { return i < body.size() ? static_cast<uint8_t>(body[i]) : 0; };
+  if (is_dense(value)) {
+    const size_t bit = index * 6;
+    return static_cast<uint8_t>((byte_at(bit / 8) | byte_at(bit / 8 + 1) << 8) >> bit % 8 & 63);
+  }
+  uint8_t found = 0;
+  size_t first = 0;
+  for (size_t at = 0; at < body.size(); ++at) {
+    const unsigned byte = byte_at(at);
+    size_t length = (byte & 63) + 1;
+    if (byte >= 0x80) {
+      length = (byte & 3) + 1;
+      if (index >= first && index < first + length) found = static_cast<uint8_t>((byte >> 2 & 31) + 1);
+    } else if (byte >= 0x40) {
+      if (++at == body.size()) return std::nullopt;
+      length = ((byte & 63) << 8 | byte_at(at)) + 1;
+    }
+    first += length;
+  }
+  return first == kRegisters ? std::optional(found) : std::nullopt;
+}
+
 // Many neighbours with few ranks, so that runs split and join, also at both ends.
 Place crowded_place(Random& random) {
   const size_t near = random.below(4) * (kRegisters - 20) / 3 + random.below(20);
