@@ -1,9 +1,12 @@
 // Decimal and hexadecimal digits in names, ids and tokens. number_text.h has the number formats of Redis.
 #pragma once
 
+#include <array>
+#include <bit>
 #include <charconv>
 #include <concepts>
 #include <cstdint>
+#include <cstring>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -16,6 +19,43 @@ std::optional<T> parse_decimal(std::string_view text) {
   T value = 0;
   const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
   return error == std::errc() && end == text.data() + text.size() ? std::optional(value) : std::nullopt;
+}
+
+inline constexpr size_t kMaxIntegerBytes = 20;  // of any 64-bit integer, with its sign
+
+// Writes the decimal digits, and returns their end. Every reply has some, and libstdc++'s to_chars() copies a table of
+// 200 bytes to the stack in each call.
+inline char* store_integer(char* to, uint64_t value) {
+  if (value < 10) {
+    *to = static_cast<char>('0' + value);
+    return to + 1;
+  }
+  static constexpr auto kPairs = [] {
+    std::array<std::array<char, 2>, 100> pairs{};
+    for (size_t i = 0; i < pairs.size(); ++i)
+      pairs[i] = {static_cast<char>('0' + i / 10), static_cast<char>('0' + i % 10)};
+    return pairs;
+  }();
+  static constexpr auto kPowers = [] {
+    std::array<uint64_t, kMaxIntegerBytes> powers{1};
+    for (size_t i = 1; i < powers.size(); ++i) powers[i] = 10 * powers[i - 1];
+    return powers;
+  }();
+  const size_t estimate = static_cast<size_t>(std::bit_width(value)) * 1233 / 4096;  // log10(2); at most one too few
+  char* const end = to + estimate + (value >= kPowers[estimate] ? 1 : 0);
+  for (char* at = end; value >= 100; value /= 100) std::memcpy(at -= 2, kPairs[value % 100].data(), 2);
+  if (value >= 10) {
+    std::memcpy(to, kPairs[value].data(), 2);
+  } else {
+    *to = static_cast<char>('0' + value);
+  }
+  return end;
+}
+
+inline char* store_integer(char* to, int64_t value) {
+  if (value >= 0) return store_integer(to, static_cast<uint64_t>(value));
+  *to = '-';
+  return store_integer(to + 1, 0 - static_cast<uint64_t>(value));
 }
 
 inline constexpr std::string_view kHexDigits = "0123456789abcdef";

@@ -10,6 +10,7 @@
 #include <limits>
 
 #include "base/check.h"
+#include "base/digits.h"
 #include "base/extended_float.h"
 
 namespace capstan {
@@ -50,7 +51,7 @@ std::optional<long double> parse_long_double(std::string_view text) {
 
 void append_integer(std::string& out, int64_t value) {
   std::array<char, 20> digits;
-  out.append(digits.data(), std::to_chars(digits.data(), digits.data() + digits.size(), value).ptr);
+  out.append(digits.data(), store_integer(digits.data(), value));
 }
 
 void append_long_double(std::string& out, long double value) {

@@ -2,6 +2,7 @@
 
 #include <boost/test/unit_test.hpp>
 
+#include "base/digits.h"
 #include "base/extended_float.h"
 
 namespace capstan {
@@ -21,6 +22,25 @@ std::string increment(std::string_view text, std::string_view add) {
 }  // namespace
 
 BOOST_AUTO_TEST_SUITE(number_text_test)
+
+BOOST_AUTO_TEST_CASE(integers_of_every_length_are_written_whole) {
+  const auto check = [](auto value) {
+    std::string text(kMaxIntegerBytes + 1, '#');
+    const char* const end = store_integer(text.data(), value);
+    BOOST_TEST(std::string(text.c_str(), end) == std::to_string(value));
+    BOOST_TEST(*end == '#');
+  };
+  const auto check_around = [&](uint64_t middle) {
+    for (const uint64_t value : {middle - 1, middle, middle + 1}) {
+      check(value);
+      check(static_cast<int64_t>(value));
+      check(static_cast<int64_t>(0 - value));
+    }
+  };
+  for (uint64_t value = 0; value < 1100; ++value) check_around(value);
+  for (unsigned bit = 0; bit < 64; ++bit) check_around(uint64_t{1} << bit);
+  for (uint64_t power = 1; power <= UINT64_MAX / 10;) check_around(power *= 10);
+}
 
 BOOST_AUTO_TEST_CASE(integers_are_read_as_strictly_as_incrby_reads_them) {
   BOOST_TEST(parse_integer("0").value() == 0);

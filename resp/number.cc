@@ -6,6 +6,8 @@
 #include <cmath>
 #include <cstdlib>
 
+#include "base/digits.h"
+
 namespace capstan::resp {
 namespace {
 
@@ -67,7 +69,7 @@ std::optional<double> parse_double(std::string_view text) {
 char* store_double(char* to, double value) {
   if (std::fabs(value) >= 1 && std::fabs(value) <= 0x1p62) {
     const auto whole = static_cast<int64_t>(value);
-    if (static_cast<double>(whole) == value) return std::to_chars(to, to + kMaxDoubleBytes, whole).ptr;
+    if (static_cast<double>(whole) == value) return store_integer(to, whole);
   }
   if (std::isnan(value)) return append(to, "nan");
   if (std::signbit(value)) *to++ = '-';

@@ -19,7 +19,7 @@ void Writer::line(char marker, std::string_view text) {
 
 void Writer::bulk_integer(int64_t value) {
   char digits[kMaxNumberLineBytes];
-  const char* const end = std::to_chars(digits, digits + sizeof digits, value).ptr;
+  const char* const end = store_integer(digits, value);
   bulk({digits, static_cast<size_t>(end - digits)});
 }
 

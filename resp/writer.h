@@ -8,11 +8,11 @@
 // Cheap to construct; lives no longer than its buffer.
 #pragma once
 
-#include <charconv>
 #include <cstdint>
 #include <cstring>
 #include <string_view>
 
+#include "base/digits.h"
 #include "resp/output_buffer.h"
 
 namespace capstan::resp {
@@ -92,7 +92,7 @@ class Writer {
   void line(char marker, std::string_view text);
   static char* store_number_line(char* to, char marker, int64_t value) {
     *to = marker;
-    char* const end = std::to_chars(to + 1, to + kMaxNumberLineBytes, value).ptr;
+    char* const end = store_integer(to + 1, value);
     end[0] = '\r';
     end[1] = '\n';
     return end + 2;

@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <bit>
-#include <charconv>
 #include <iterator>
 #include <limits>
 #include <string>
 
+#include "base/digits.h"
 #include "cluster/net/words.h"
 #include "resp/writer.h"
 
@@ -65,8 +65,8 @@ void set_value(Message& message, const Field& field, uint64_t value) {
 }
 
 void write_number(resp::Writer& writer, uint64_t value) {
-  char digits[std::numeric_limits<uint64_t>::digits10 + 1];
-  const char* const end = std::to_chars(digits, std::end(digits), value).ptr;
+  char digits[kMaxIntegerBytes];
+  const char* const end = store_integer(digits, value);
   writer.bulk({digits, static_cast<size_t>(end - digits)});
 }
 

@@ -4,12 +4,12 @@
 #include <charconv>
 #include <concepts>
 #include <cstdint>
-#include <iterator>
 #include <span>
 #include <string>
 #include <string_view>
 
 #include "base/bytes.h"
+#include "base/digits.h"
 #include "resp/output_buffer.h"
 #include "resp/writer.h"
 
@@ -31,8 +31,8 @@ class MessageWriter {
     ++words_;
   }
   void number(uint64_t value) {
-    char digits[20];
-    word({digits, static_cast<size_t>(std::to_chars(digits, std::end(digits), value).ptr - digits)});
+    char digits[kMaxIntegerBytes];
+    word({digits, static_cast<size_t>(store_integer(digits, value) - digits)});
   }
   // A clock, or what else encodes itself.
   template <typename T>

@@ -1,11 +1,12 @@
 // The ID of a stream entry: a time in milliseconds and a sequence number.
 #pragma once
 
-#include <charconv>
 #include <compare>
 #include <cstdint>
 #include <optional>
 #include <string_view>
+
+#include "base/digits.h"
 
 namespace capstan {
 
@@ -42,9 +43,9 @@ struct StreamInterval {
 class StreamIdText {
  public:
   explicit StreamIdText(StreamId id) {
-    char* const dash = std::to_chars(text_, text_ + kMaxDigits, id.ms).ptr;
+    char* const dash = store_integer(text_, id.ms);
     *dash = '-';
-    size_ = static_cast<size_t>(std::to_chars(dash + 1, dash + 1 + kMaxDigits, id.sequence).ptr - text_);
+    size_ = static_cast<size_t>(store_integer(dash + 1, id.sequence) - text_);
   }
   std::string_view view() const { return {text_, size_}; }
 

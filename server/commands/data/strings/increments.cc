@@ -1,18 +1,16 @@
 // Strings that are numbers: INCR and its relatives. The record carries what was added, not the sum, so that concurrent
 // increments all count (model, "Join").
-#include <charconv>
 #include <cmath>
 #include <limits>
 #include <string>
 
+#include "base/digits.h"
 #include "base/extended_float.h"
 #include "quorum/model/number.h"
 #include "server/commands/data/common/arguments.h"
 
 namespace capstan {
 namespace {
-
-constexpr size_t kMaxIntegerBytes = 20;  // "-9223372036854775808"
 
 Outcome increment(Call& call, int64_t addend) {
   const KeyRef key = call.key(1);
@@ -29,7 +27,7 @@ Outcome increment(Call& call, int64_t addend) {
     return reply_error(call, "ERR increment or decrement would overflow");
   }
   char digits[kMaxIntegerBytes];
-  const char* const end = std::to_chars(digits, digits + sizeof digits, sum).ptr;
+  const char* const end = store_integer(digits, sum);
   const std::string_view text(digits, static_cast<size_t>(end - digits));
   call.eval().strings().add(key, Number::integer(addend), text);
   call.eval().notifier().notify(EventClass::kString, "incrby", key);
