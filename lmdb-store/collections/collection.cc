@@ -213,8 +213,9 @@ void Collection::visit(absl::FunctionRef<void(const ElementView&)> f) {
   Sequence& sequence = ordered();
   Sequence::Cursor cursor;
   if (backwards) rank = std::min(rank, sequence.count() - 1);
+  ElementView element;
   for (auto answer = sequence.at(rank, cursor, {}); answer == Sequence::Answer::kYes;) {
-    ElementView element = cursor.element();
+    cursor.read(element);
     complete(element);
     if (is_sorted_set()) {
       store_le(score_bytes_, std::bit_cast<uint64_t>(score_of(element.place.word)));
@@ -234,8 +235,8 @@ uint64_t Collection::rank(const Place& place) {
 [[gnu::flatten]] void Collection::visit_from(const Place& place, Visitor f) {
   Sequence::Cursor cursor;
   auto answer = by_id_.seek(place, cursor, {});
-  for (; answer == Sequence::Answer::kYes; answer = by_id_.next(cursor, {})) {
-    ElementView element = cursor.element();
+  for (ElementView element; answer == Sequence::Answer::kYes; answer = by_id_.next(cursor, {})) {
+    cursor.read(element);
     complete(element);
     if (!f(element)) return;
   }

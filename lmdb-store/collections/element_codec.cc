@@ -143,13 +143,19 @@ std::string_view element_id(const char* at) {
   return {at, size};
 }
 
-[[gnu::flatten]] ElementView read_element(const char* at, uint64_t word, const ElementBase& base) {
+[[gnu::flatten]] void read_element(const char* at, uint64_t word, const ElementBase& base, ElementView& element) {
   const auto bits = static_cast<uint8_t>(*at++);
   const uint64_t size = load_varint(at);
   const char* const end = at + size;
   const uint64_t id_size = load_varint(at);
-  ElementView element;
-  element.place = {word, {at, id_size}};
+  element.place.word = word;
+  element.place.id = {at, id_size};
+  element.dot = {};
+  element.hlc = element.deadline.changed = {};
+  element.amended_last = 0;
+  element.deadline.at_ms = kNeverExpires;
+  element.additive = (bits & kAdditive) != 0;
+  element.counter = (bits & kCounterBit) != 0;
   at += id_size;
   if ((bits & kExpiresBit) != 0) [[unlikely]] {
     const auto after_base_ms = static_cast<uint64_t>(unzigzag(load_varint(at)));
@@ -157,9 +163,8 @@ std::string_view element_id(const char* at) {
   }
   element.general = (bits & kGeneral) != 0;
   if (!element.general) {
-    element.additive = (bits & kAdditive) != 0;
-    element.counter = (bits & kCounterBit) != 0;
-    element.dot = {base.dot.log, base.dot.number + static_cast<uint64_t>(unzigzag(load_varint(at)))};
+    element.dot.log = base.dot.log;
+    element.dot.number = base.dot.number + static_cast<uint64_t>(unzigzag(load_varint(at)));
     element.hlc = Hlc{base.hlc.value + static_cast<uint64_t>(unzigzag(load_varint(at)))};
     if ((bits & kOtherLog) != 0) {
       element.dot.log = load_le<uint16_t>(at);
@@ -170,7 +175,6 @@ std::string_view element_id(const char* at) {
       element.deadline.changed = Hlc{element.hlc.value + static_cast<uint64_t>(unzigzag(load_varint(at)))};
   }
   element.value = {at, static_cast<size_t>(end - at)};
-  return element;
 }
 
 size_t checked_element(std::string_view bytes, const ElementBase& base) {

@@ -71,7 +71,13 @@ char* write_element(char* to, size_t bytes, const ElementView& element, const El
 // Of bytes that write_element() wrote, or that checked_element() has found to be such.
 size_t element_bytes(const char* at);
 std::string_view element_id(const char* at);
-ElementView read_element(const char* at, uint64_t word, const ElementBase& base);
+// Overwrites all fields of `element`.
+void read_element(const char* at, uint64_t word, const ElementBase& base, ElementView& element);
+inline ElementView read_element(const char* at, uint64_t word, const ElementBase& base) {
+  ElementView element;
+  read_element(at, word, base, element);
+  return element;
+}
 
 // How many bytes the element takes that these bytes, from anywhere, begin with; 0: it is none that was written with
 // this base.

@@ -33,7 +33,7 @@ bool InlineBatch::find(std::string_view id, ElementView& out) {
   for (size_t slot = hash & mask; slots_[slot] != 0; slot = (slot + 1) & mask) {
     const Entry& entry = entries_[slots_[slot] - 1];
     if (entry.hash != hash || entry.erased || element_id(bytes_of(entry)) != id) continue;
-    out = read_element(bytes_of(entry), 0, form_.base);
+    read_element(bytes_of(entry), 0, form_.base, out);
     found_ = slots_[slot] - 1;
     return true;
   }

@@ -21,7 +21,7 @@ bool InlineElements::find(std::string_view id, ElementView& out) {
     // Ids of one size mostly differ in their last byte, which saves the call that compares them.
     const std::string_view other = element_id(all.data() + at);
     if (other.size() != id.size() || (!id.empty() && other.back() != id.back()) || other != id) continue;
-    out = read_element(all.data() + at, 0, form_.base);
+    read_element(all.data() + at, 0, form_.base, out);
     found_ = at;
     return true;
   }

@@ -136,6 +136,10 @@ void LeafPage::prefetch_front(const Page* leaf) {
   for (size_t at = 0; at < kFrontBytes; at += kCacheLineBytes) prefetch_line(front + at);
 }
 
+void LeafPage::prefetch_elements() const {
+  for (size_t at = begin_; at < capacity_ && at < kMaxBytes; at += kCacheLineBytes) prefetch_line(body() + at);
+}
+
 void LeafPage::prefetch_element(const Place& place) const {
   const size_t slot = first_of(place.word);
   if (slot == count) return;
@@ -181,10 +185,15 @@ LeafPage::Found LeafPage::find_near(size_t slot, const Place& place) const {
 Place LeafPage::place(size_t slot) const { return {word_at(slot), id_at(slot)}; }
 
 ElementView LeafPage::element(size_t slot) const {
-  if (form_ == LeafForm::kElements) return read_element(element_at(slot), word_at(slot), base());
   ElementView element;
-  element.place = place(slot);
+  read(slot, element);
   return element;
+}
+
+void LeafPage::read(size_t slot, ElementView& out) const {
+  if (form_ == LeafForm::kElements) return read_element(element_at(slot), word_at(slot), base(), out);
+  out.place.word = word_at(slot);
+  out.place.id = stored_id(element_at(slot));
 }
 
 size_t LeafPage::stored_bytes(LeafForm form, const ElementView& element, const ElementBase& base) {

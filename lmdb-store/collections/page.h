@@ -88,12 +88,17 @@ class LeafPage : public Page {
   // memory), and the element that it would find there.
   static void prefetch_front(const Page* leaf);
   void prefetch_element(const Place& place) const;
+  // For a walk, which visits the elements in another order than that of their addresses.
+  void prefetch_elements() const;
   Found find(const Place& place) const;
   // The same, but faster if the result is that slot or a neighbour. Precondition: the page is not empty.
   Found find_near(size_t slot, const Place& place) const;
   Place place(size_t slot) const;
   // Of the form kPlaces nothing but the place.
   ElementView element(size_t slot) const;
+  // The same in place, because a copy of fields that were just written stalls the processor. The form kPlaces leaves
+  // the other fields as they are.
+  void read(size_t slot, ElementView& out) const;
 
   // What the element would take in this page, slot included, and what is free in this allocation.
   size_t bytes_of(const ElementView& element) const { return kSlotBytes + stored_bytes(form_, element, base()); }

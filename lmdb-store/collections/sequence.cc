@@ -151,7 +151,7 @@ Sequence::Answer Sequence::find(const Place& place, ElementView& out, Missing mi
   if (path == nullptr) return Answer::kUnknown;
   const auto [slot, here] = path->find(place);
   if (!here) return Answer::kNo;
-  out = path->leaf->element(slot);
+  path->leaf->read(slot, out);
   return Answer::kYes;
 }
 
@@ -262,6 +262,7 @@ void Sequence::read_ahead(Cursor& cursor, const InnerPage& parent, size_t index,
     if (level == 1) {
       page->set(Page::kUsed);
       path.leaf = static_cast<LeafPage*>(page);
+      if (cursor.entered_leaves_ > 0) path.leaf->prefetch_elements();
       if (!keeps_found_leaves_ || cursor.loaded_leaf_ == cursor.path_.leaf) leave_leaf(cursor.path_);
       ++cursor.entered_leaves_;
       cursor.loaded_leaf_ = was_in_memory ? nullptr : page;

@@ -47,8 +47,9 @@ class Sequence {
   class Cursor {
    public:
     bool valid() const { return path_.leaf != nullptr; }
-    // Precondition of these two: valid(). The views hold until the cursor moves.
+    // Precondition of these: valid(). The views hold until the cursor moves.
     ElementView element() const { return path_.leaf->element(slot_); }
+    void read(ElementView& out) const { path_.leaf->read(slot_, out); }
     // Added up from the counts at each call; who walks on counts himself.
     uint64_t rank() const { return rank_of(path_, root_level_, slot_); }
 
