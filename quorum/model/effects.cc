@@ -89,14 +89,29 @@ void Effects::grow_once(List& list) const {
     list.reserve(list.size() + expected_arguments_);
 }
 
-[[gnu::flatten]] void Effects::element(Database database, std::string_view name, const ElementEffect& effect) {
+// A list that is longer already grows in its usual steps, so that many commands on one key take linear time.
+void Effects::reserve_elements(Database database, std::string_view name, size_t count) {
+  const ptrdiff_t index = key_index(database, name);
+  if (index < 0) return;
+  auto& elements = record_.keys[static_cast<size_t>(index)].elements;
+  if (elements.size() > count) return;
+  constexpr size_t kTtlElements = 1;
+  elements.reserve(elements.size() + count + kTtlElements);
+  if (count > kScanned) elements_.reserve_more(count + kScanned);
+}
+
+[[gnu::flatten]] bool Effects::element(Database database, std::string_view name, const ElementEffect& effect) {
   added_bytes_ += sizeof effect + effect.value.size();
   KeyEffect& target = key(database, name);
   const auto index = static_cast<size_t>(&target - record_.keys.data());
-  const ptrdiff_t earlier = element_index(index, effect.kind, effect.id);
-  if (earlier >= 0 && !mutant(Mutant::kNoNetEffect)) {
-    extend(target.elements[static_cast<size_t>(earlier)], effect);
-    return;
+  const ptrdiff_t position = target.elements.size() > kScanned
+                                 ? elements_.find_or_add(record_, index, effect.kind, effect.id)
+                                 : element_index(index, effect.kind, effect.id);
+  if (position >= 0 && !mutant(Mutant::kNoNetEffect)) {
+    ElementEffect& earlier = target.elements[static_cast<size_t>(position)];
+    const bool was_written = earlier.action != Action::kRemove;
+    extend(earlier, effect);
+    return was_written;
   }
   ElementEffect& added = target.elements.emplace_back(effect);
   make_own(added);
@@ -104,9 +119,9 @@ void Effects::grow_once(List& list) const {
   if (target.elements.size() == kScanned + 1) {
     index_elements(index);
   } else if (target.elements.size() > kScanned) {
-    elements_.add(record_, index, target.elements.size() - 1);
     grow_once(target.elements);
   }
+  return false;
 }
 
 void Effects::extend_by_dot(ElementEffect& earlier, const ElementEffect& effect) const {
@@ -390,7 +405,11 @@ ptrdiff_t Effects::element_index(size_t index, ElementKind kind, std::string_vie
   const auto& elements = record_.keys[index].elements;
   if (elements.size() > kScanned) return elements_.find(record_, index, kind, id);
   for (size_t i = 0; i < elements.size(); ++i) {
-    if (elements[i].kind == kind && elements[i].id == id) return static_cast<ptrdiff_t>(i);
+    // Ids of one size mostly differ in their last byte, which saves the call that compares them.
+    const std::string_view other = elements[i].id;
+    if (other.size() == id.size() && (id.empty() || other.back() == id.back()) && elements[i].kind == kind &&
+        other == id)
+      return static_cast<ptrdiff_t>(i);
   }
   return -1;
 }

@@ -29,8 +29,12 @@ class Effects {
   // touch or overlap; an expire joins any put or amend. Remove of an element that this record put: a remove.
   // Precondition: an amend passes may_amend(); the effect is not one that find() returned, which may move meanwhile. A
   // put or remove with `over` adds to what the record has removed so far. Such a put also replaces the record's own put
-  // or amend of the element.
-  void element(Database database, std::string_view key, const ElementEffect& effect);
+  // or amend of the element. Returns whether the record had put or amended the element before.
+  bool element(Database database, std::string_view key, const ElementEffect& effect);
+  // Makes room for so many further elements of a key that has an effect.
+  void expect_elements(Database database, std::string_view key, size_t count) {
+    if (count > 1) reserve_elements(database, key, count);
+  }
   // Whether element() can combine this amendment with the record's earlier effect on the element. It cannot combine
   // different kinds of amendment, different anchors, or additions whose sum would give another result: floats in log R,
   // which rounds after each, and integers that overflow. A splice must also end within kMaxValueBytes.
@@ -102,6 +106,7 @@ class Effects {
   KeyEffect& key(Database database, std::string_view key);
   ptrdiff_t key_index(Database database, std::string_view key) const;
   ptrdiff_t element_index(size_t key, ElementKind kind, std::string_view id) const;
+  void reserve_elements(Database database, std::string_view key, size_t count);
   void rebuild_indexes();
   void index_key(size_t key);
   void index_elements(size_t key);

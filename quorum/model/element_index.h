@@ -25,6 +25,18 @@ class ElementIndex {
     return found == entries_.end() ? -1 : static_cast<ptrdiff_t>(found->position);
   }
 
+  // As find(), but it indexes a missing element under the key's next position. The caller must append it there.
+  ptrdiff_t find_or_add(const Record& record, size_t key, ElementKind kind, std::string_view id) {
+    const Lookup lookup{hash(key, kind, id), key, record.keys[key], kind, id};
+    const auto next = static_cast<uint32_t>(lookup.effects.elements.size());
+    const auto add_entry = [&](const auto& construct) {
+      construct(Entry{lookup.hash, static_cast<uint32_t>(key), next});
+    };
+    const uint32_t position = entries_.lazy_emplace(lookup, add_entry)->position;
+    return position == next ? -1 : static_cast<ptrdiff_t>(position);
+  }
+  void reserve_more(size_t count) { entries_.reserve(entries_.size() + count); }
+
   size_t memory_bytes() const { return entries_.capacity() * (sizeof(Entry) + 1); }
   void clear() {
     if (!entries_.empty()) entries_.clear();

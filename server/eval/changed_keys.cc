@@ -13,8 +13,8 @@ static bool is_slow_to_join(const KeyEffect& effect) {
   return effect.elements.size() >= kCachedChanges || std::ranges::any_of(effect.elements, is_much_amended);
 }
 
-void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
-  if (conflicts_.refused()) return;
+bool ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
+  if (conflicts_.refused()) return false;
   if (writes_.before_expiry && effect.action == ElementEffect::Action::kPut && !effect.stamp) [[unlikely]] {
     ElementEffect backdated = effect;
     backdated.stamp = writes_.before_expiry;
@@ -24,9 +24,7 @@ void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
   Effects& effects = writes_.effects;
   const auto cached = cache_.empty() ? cache_.end() : cache_.find({key.database, key.name});
   if (cached == cache_.end()) return effects.element(key.database, key.name, effect);
-  const ElementEffect* const earlier = effects.find(key.database, key.name, effect.kind, effect.id);
-  const bool again = earlier != nullptr && earlier->action != ElementEffect::Action::kRemove;
-  effects.element(key.database, key.name, effect);
+  const bool again = effects.element(key.database, key.name, effect);
   const ElementEffect& net_effect = *effects.find(key.database, key.name, effect.kind, effect.id);
   ChangedKey& changed = cached->second;
   const bool updated = changed.needs_base    ? false
@@ -34,6 +32,7 @@ void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
                        : changed.long_string ? changed.long_string->change(effect, writes_.head(), again)
                                              : update_state(changed.state, effect, again);
   if (!updated) cache_.erase(cached);
+  return again;
 }
 
 void ChangedKeys::remove(const KeyRef& key) {

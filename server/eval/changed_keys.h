@@ -39,8 +39,23 @@ class ChangedKeys {
               const ConflictResolver& conflicts)
       : keyspace_(keyspace), writes_(writes), rows_(rows), dependencies_(dependencies), conflicts_(conflicts) {}
 
-  // These two ignore the changes of a command that was refused with CONFLICT.
-  void add(const KeyRef& key, const ElementEffect& effect);
+  // These ignore the changes of a command that was refused with CONFLICT. Returns whether the write set had put or
+  // amended the element before.
+  bool add(const KeyRef& key, const ElementEffect& effect);
+  // Adds `count` effects on elements of one kind. `fill` gets each index, and sets the fields that differ between them.
+  // Returns for how many add() would have returned false.
+  template <typename Fill>
+  uint64_t add_many(const KeyRef& key, ElementKind kind, size_t count, Fill fill) {
+    uint64_t first_writes = 0;
+    ElementEffect effect;
+    effect.kind = kind;
+    for (size_t i = 0; i < count; ++i) {
+      fill(i, effect);
+      first_writes += !add(key, effect);
+      if (i == 0) writes_.effects.expect_elements(key.database, key.name, count - 1);
+    }
+    return first_writes;
+  }
   void remove(const KeyRef& key);
   void clear(Database database);
 

@@ -118,6 +118,18 @@ void CollectionOperations::walk_for_reply(const KeyRef& key, uint64_t rank, bool
       rank, backwards, [&](const ElementView& element) { return visit(show_uncharged(key, element, kind)); });
 }
 
+void CollectionOperations::walk_for_reply(const KeyRef& key, uint64_t rank, bool backwards, uint64_t count,
+                                          Visitor visit) {
+  if (count == 0) return;
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return;
+  const ElementKind kind = loaded.kind;
+  state_.view.ordered_elements(key).walk(rank, backwards, [&](const ElementView& element) {
+    visit(show_uncharged(key, element, kind));
+    return --count > 0;
+  });
+}
+
 void CollectionOperations::walk_from(const KeyRef& key, std::string_view id,
                                      absl::FunctionRef<bool(const Element&)> visit) {
   const LoadedKey& loaded = state_.view.load(key);
@@ -283,17 +295,7 @@ inline void CollectionOperations::prepare_put(const KeyRef& key, const LoadedKey
 uint64_t CollectionOperations::put(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
   state_.writer.charge_elements(key, elements);
   prepare_put(key, state_.view.load(key), elements);
-  uint64_t first_puts = 0;
-  ElementEffect effect;
-  effect.kind = kind;
-  for (const Element& element : elements) {
-    const ElementEffect* const earlier = state_.writes.effects.find(key.database, key.name, kind, element.id);
-    first_puts += earlier == nullptr || earlier->action == ElementEffect::Action::kRemove;
-    effect.id = element.id;
-    effect.value = element.value;
-    effect.deadline.at_ms = element.expire_at_ms;
-    state_.changes.add(key, effect);
-  }
+  const uint64_t first_puts = state_.writer.put_elements(key, kind, elements);
   state_.view.invalidate();
   return first_puts;
 }
@@ -315,13 +317,10 @@ bool CollectionOperations::remove(const KeyRef& key, ElementKind kind, std::span
     uint64_t bytes = key.name.size();
     for (const std::string_view id : ids) bytes += id.size();
     state_.writes.memory.charge_write(bytes, ids.size());
-    ElementEffect effect;
-    effect.action = ElementEffect::Action::kRemove;
-    effect.kind = kind;
-    for (const std::string_view id : ids) {
-      effect.id = id;
-      state_.changes.add(key, effect);
-    }
+    state_.changes.add_many(key, kind, ids.size(), [ids](size_t i, ElementEffect& effect) {
+      effect.action = ElementEffect::Action::kRemove;
+      effect.id = ids[i];
+    });
   }
   state_.view.invalidate();
   return removes_key;
@@ -332,14 +331,12 @@ void CollectionOperations::change(const KeyRef& key, ElementKind kind, std::span
   for (const auto& [id, value] : changes) bytes += id.size() + (value ? value->size() : 0);
   state_.writes.memory.charge_write(bytes, changes.size());
   state_.writer.prepare_put(key, state_.view.load(key));
-  ElementEffect effect;
-  effect.kind = kind;
-  for (const auto& [id, value] : changes) {
+  state_.changes.add_many(key, kind, changes.size(), [changes](size_t i, ElementEffect& effect) {
+    const auto& [id, value] = changes[i];
     effect.action = value ? ElementEffect::Action::kPut : ElementEffect::Action::kRemove;
     effect.id = id;
     effect.value = value.value_or(std::string_view());
-    state_.changes.add(key, effect);
-  }
+  });
   state_.view.invalidate();
 }
 

@@ -64,6 +64,8 @@ class CollectionOperations {
   void walk(const KeyRef& key, uint64_t rank, bool backwards, absl::FunctionRef<bool(const Element&)> visit);
   // The same without charging the elements to the MemoryMeter. For a visitor that copies them only into the reply.
   void walk_for_reply(const KeyRef& key, uint64_t rank, bool backwards, absl::FunctionRef<bool(const Element&)> visit);
+  // The same for at most `count` elements, with one call less for each.
+  void walk_for_reply(const KeyRef& key, uint64_t rank, bool backwards, uint64_t count, Visitor visit);
   // Of a list or stream: visits elements from the first whose id is not below `id`, until `visit` returns false.
   void walk_from(const KeyRef& key, std::string_view id, absl::FunctionRef<bool(const Element&)> visit);
   // Counts the elements before a place (lmdb_store::place_by_score, place_by_id), which need not be occupied.

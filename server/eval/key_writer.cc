@@ -53,16 +53,17 @@ void KeyWriter::put_string(const KeyRef& key, std::string_view value, Origin wri
   changes_.add(key, effect);
 }
 
+uint64_t KeyWriter::put_elements(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
+  return changes_.add_many(key, kind, elements.size(), [elements](size_t i, ElementEffect& effect) {
+    effect.id = elements[i].id;
+    effect.value = elements[i].value;
+    effect.deadline.at_ms = elements[i].expire_at_ms;
+  });
+}
+
 void KeyWriter::put_collection(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
   charge_elements(key, elements);
-  ElementEffect effect;
-  effect.kind = kind;
-  for (const Element& element : elements) {
-    effect.id = element.id;
-    effect.value = element.value;
-    effect.deadline.at_ms = element.expire_at_ms;
-    changes_.add(key, effect);
-  }
+  put_elements(key, kind, elements);
   if (dependencies_.replicated()) put_ttl(key, kNeverExpires);
 }
 

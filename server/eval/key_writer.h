@@ -48,6 +48,8 @@ class KeyWriter {
     writes_.memory.charge_write(bytes, elements.size());
   }
   void put_string(const KeyRef& key, std::string_view value, Origin written_by = Origin::kUnmarked);
+  // Returns the number of distinct ids that the write set had not put before. The caller charges the elements.
+  uint64_t put_elements(const KeyRef& key, ElementKind kind, std::span<const Element> elements);
   // Fills a key that the write set has just removed. Like a SET, this overrides an earlier concurrent TTL.
   void put_collection(const KeyRef& key, ElementKind kind, std::span<const Element> elements);
   // `timestamp` replaces the record's own.

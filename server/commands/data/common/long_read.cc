@@ -30,15 +30,6 @@ LongRead* resume_long_read(Call& call, const KeyRef& key) {
   return static_cast<LongRead*>(call.slicing_state()->get());
 }
 
-void write_run(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void(const Element&)> write) {
-  uint64_t left = run.count;
-  if (left == 0) return;
-  call.eval().collections().walk_for_reply(key, run.rank, run.backwards, [&](const Element& element) {
-    write(element);
-    return --left > 0;
-  });
-}
-
 // Returns how many elements it has written. Long ones end the slice early.
 uint64_t write_slice(Call& call, const KeyRef& key, const ElementRun& slice, uint64_t max_bytes,
                      absl::FunctionRef<void(const Element&)> write) {
@@ -101,7 +92,7 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
     }
     if (run.count > 1) SlicedCommand::limit_step(call);
     write_head();
-    write_run(call, key, run, write);
+    call.eval().collections().walk_for_reply(key, run.rank, run.backwards, run.count, write);
     return Outcome::kDone;
   }
   LongRead* const read = resume_long_read(call, key);
