@@ -39,6 +39,7 @@ list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER ${fast_memory})
 # build, and backtraces and profiles need only symbols and frame pointers.
 set(CMAKE_CXX_FLAGS_RELEASE "-O3 -DNDEBUG")
 add_compile_options(-Wall -Wextra -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers -fno-omit-frame-pointer)
+add_compile_options(-fno-plt)  # saves a jump in each call of memcpy() and malloc()
 add_compile_options(-Wno-cpp)  # Debian's Abseil includes <ciso646>, which has a #warning
 # Abseil's assertions, which NDEBUG removes, use uintptr_t without including a header for it.
 add_compile_options("$<$<NOT:$<CONFIG:Release>>:SHELL:-include stdint.h>")

@@ -16,8 +16,12 @@ class Prefetcher {
   // The keyspace and `element` must stay valid until run(). `element`: an id that will be looked up, or empty.
   void add(Keyspace& keyspace, std::string_view key, bool writes, std::string_view element = {}) {
     if (size_ == keys_.size()) run();
-    keys_[size_] = {&keyspace, hash64(key), element, nullptr, writes};
-    keyspace.rows().key_rows().prefetch_part(keys_[size_++].hash);
+    Key& added = keys_[size_++];  // copying a whole Key stalls on store forwarding
+    added.keyspace = &keyspace;
+    added.hash = hash64(key);
+    added.element = element;
+    added.writes = writes;
+    keyspace.rows().key_rows().prefetch_part(added.hash);
     has_elements_ |= !element.empty();
   }
   // Prefetches the keys that were added, and forgets them.

@@ -356,6 +356,7 @@ uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
 }
 
 inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
+  if (host_.router().is_trivial(spec)) return host_.executor().shard(0);  // the optional costs a stall
   const std::optional<ShardId> shard = host_.router().only_shard(spec, words);
   return shard ? host_.executor().shard(*shard) : nullptr;
 }
@@ -371,7 +372,7 @@ void Dispatcher::run_here(Connection& connection, const CommandSpec& spec, std::
 template <typename Run>
 [[gnu::always_inline]] inline void Dispatcher::run_here(Connection& connection, const CommandSpec& spec,
                                                         std::span<const std::string_view> words, Shard& shard,
-                                                        const BasicConsistency& consistency, Run run) {
+                                                        const BasicConsistency& consistency, const Run& run) {
   Session& session = connection.session;
   std::unique_ptr<CommandState> state;
   resp::OutputBuffer& out = connection.begin_reply();

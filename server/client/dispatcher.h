@@ -119,7 +119,7 @@ class Dispatcher {
   void scatter(Connection& connection, const Request& request, std::vector<Part>& parts, RequestOrigin origin);
   template <typename Run>
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
-                const BasicConsistency& consistency, Run run);
+                const BasicConsistency& consistency, const Run& run);
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
                 const BasicConsistency& consistency);
   void send_part(Connection& connection, const Request& request, ShardId shard, std::span<const std::string_view> words,

@@ -59,9 +59,14 @@ class Router {
   std::unique_ptr<Gather> gather_for(const CommandSpec& spec, const std::vector<Part>& parts, uint64_t random) const;
   // Returns nullopt if the command needs several shards.
   std::optional<ShardId> only_shard(const CommandSpec& spec, Words words, ShardId without_keys = 0) const {
-    if (table_.size() == 1 && (spec.flags & kChangeFeed) == 0 && !spec.is(kSwapsDatabases)) return 0;
+    if (is_trivial(spec)) return 0;
     return spec.is(kReadsPatterns) && !patterns_stay(words) ? std::nullopt
                                                             : only_shard_of_many(spec, words, without_keys);
+  }
+
+  // Whether only_shard() is 0 whatever the arguments are.
+  bool is_trivial(const CommandSpec& spec) const {
+    return table_.size() == 1 && (spec.flags & kChangeFeed) == 0 && !spec.is(kSwapsDatabases);
   }
 
   // Routes the commands and the watched keys of a transaction.
