@@ -1,4 +1,4 @@
-"""BITCOUNT, BITPOS and BITOP read long strings in pieces. They must agree with plain integers in every stored form."""
+"""GET, GETRANGE and the bitmap commands read long strings in pieces. They must be right in every stored form."""
 
 import random
 
@@ -41,6 +41,11 @@ def set_bits(choose, strings):
 
 def reads(choose, strings):
     """Yields commands with their replies."""
+    for key, value in strings.items():
+        first, last = sorted(choose.choice([CHUNK_BYTES + choose.randrange(-1, 2), choose.randrange(5 * CHUNK_BYTES)])
+                             for _ in range(2))
+        yield ("GETRANGE", key, first, last), value[first:last + 1]
+    yield ("MGET", *KEYS, "missing"), [*strings.values(), None]
     for key, value in strings.items():
         bits = format(int.from_bytes(b"\1" + value, "big"), "b")[1:]
         yield ("BITCOUNT", key), bits.count("1")

@@ -7,8 +7,8 @@
 
 #include "base/vector_instructions.h"
 #include "server/commands/data/bitmaps/bits.h"
-#include "server/commands/data/bitmaps/string_pieces.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/string_pieces.h"
 #include "server/eval/version_editor.h"
 
 namespace capstan {

@@ -18,4 +18,8 @@ inline Outcome reply_string(Call& call, const StringRead& read) {
   return Outcome::kDone;
 }
 
+// If the key is a string, replies the bytes that StringOperations::range() returns. Otherwise it replies nothing. The
+// chunks of a long string go straight into the reply.
+Lookup reply_if_string(Call& call, const KeyRef& key, uint64_t offset = 0, uint64_t length = UINT64_MAX);
+
 }  // namespace capstan

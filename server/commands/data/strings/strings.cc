@@ -38,7 +38,10 @@ void put_expiring(Call& call, const KeyRef& key, std::string_view value, int64_t
   notify_if_expired(call, key, at_ms);
 }
 
-Outcome get(Call& call) { return reply_string(call, call.eval().strings().get(call.key(1))); }
+Outcome get(Call& call) {
+  const Lookup lookup = reply_if_string(call, call.key(1));
+  return lookup == Lookup::kFound ? Outcome::kDone : reply_string(call, {lookup, {}});
+}
 
 // Whether the condition holds; nullopt after an error reply. `old` is the value, if the condition compares it.
 std::optional<bool> holds(Call& call, const KeyRef& key, const SetOptions& options, const StringRead& old = {}) {
@@ -163,13 +166,7 @@ Outcome getex(Call& call) {
 Outcome mget(Call& call) {
   call.reply().array(call.args.size() - 1);
   for (size_t i = 1; i < call.args.size() && !call.reply().over_limit(); ++i) {
-    const StringRead read = call.eval().strings().get(call.key(i));
-    if (read.lookup == Lookup::kFound) {
-      call.reply().bulk(read.value);
-      call.eval().strings().release(read);
-    } else {
-      call.reply().null();
-    }
+    if (reply_if_string(call, call.key(i)) != Lookup::kFound) call.reply().null();
   }
   return Outcome::kDone;
 }

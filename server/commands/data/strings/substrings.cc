@@ -53,7 +53,8 @@ Outcome getrange(Call& call) {
     call.reply().bulk("");
     return Outcome::kDone;
   }
-  return reply_string(call, call.eval().strings().range(key, range->first, range->last - range->first + 1));
+  reply_if_string(call, key, range->first, range->last - range->first + 1);
+  return Outcome::kDone;
 }
 
 Outcome setrange(Call& call) {

@@ -1,4 +1,4 @@
-#include "server/commands/data/bitmaps/string_pieces.h"
+#include "server/commands/data/common/string_pieces.h"
 
 #include <algorithm>
 
