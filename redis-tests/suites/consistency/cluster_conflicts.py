@@ -137,6 +137,21 @@ def test_stored_siblings_keep_their_writers_and_follow_a_new_policy(context):
     assert a.call(*local("ZRANGE", "z", 0, 1)).plain() == [b"other", b"m"]
 
 
+def test_an_intersection_passes_by_the_siblings_of_other_members(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    for key in ("{z}1", "{z}2"):
+        assert cluster.insist(leader, "ZADD", key, *PAIRS[:400]).value == 200
+    cluster.isolate(a)
+    assert a.call(*local("ZADD", "{z}2", 9, "m")).value == 1
+    assert cluster.insist(leader, "ZADD", "{z}2", 1, "m").value == 1
+    cluster.heal()
+    exchange_writes(cluster, cluster.nodes)
+    assert not a.call("CONFIG", "SET", "resolve", "{z}2 manual").is_error
+    assert a.call(*local("ZSCORE", "{z}2", "m")).is_error
+    assert a.call(*local("ZINTERCARD", 2, "{z}1", "{z}2")).value == 200
+    assert a.call(*local("ZDIFF", 2, "{z}1", "{z}2")).plain() == []
+
+
 def test_refused_moves_keep_siblings(context):
     cluster = context.cluster(directives={**CALM, "shards": 3})
     node, other, _ = cluster.nodes

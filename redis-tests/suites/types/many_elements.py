@@ -47,6 +47,39 @@ def test_intersections_and_differences(context):
 
 
 @quick
+def test_intersections_and_differences_with_scores(context):
+    draw = context.random
+    for server in (context.server(), sliced_server(context)):
+        for _ in range(12):
+            long = [b"x" * 100] if draw.random() < 0.2 else []
+            keys = [f"key{index}" for index in range(draw.randrange(2, 5))]
+            weights = [draw.randrange(-3, 4) for _ in keys]
+            sources, setup = [], []
+            for key in keys:
+                members = [b"%d" % n for n in draw.sample(range(300), draw.choice((0, 5, 40, 120, 280, 280)))] + long
+                is_set = draw.random() < 0.25
+                sources.append({member: 1 if is_set else draw.randrange(50) for member in members})
+                pairs = [word for member, score in sources[-1].items() for word in (score, member)]
+                if members:
+                    setup.append(("SADD", key, *members) if is_set else ("ZADD", key, *pairs))
+
+            def check(expected, name, *options):
+                for reply in at_once_and_in_transaction(server, setup, (name, len(keys), *keys, *options, "WITHSCORES")):
+                    found = list(zip(map(float, reply[1::2]), reply[::2]))
+                    assert found == sorted((score, member) for member, score in expected.items()), (name, sources)
+
+            common = set(sources[0]).intersection(*sources)
+            for word, join in (("SUM", sum), ("MIN", min)):
+                scores = {member: join(weight * each[member] for weight, each in zip(weights, sources))
+                          for member in common}
+                check(scores, "ZINTER", "WEIGHTS", *weights, "AGGREGATE", word)
+            check({member: sources[0][member] for member in set(sources[0]).difference(*sources[1:])}, "ZDIFF")
+            limit = draw.choice((1, 15, 100))
+            counts = at_once_and_in_transaction(server, setup, ("ZINTERCARD", len(keys), *keys, "LIMIT", limit))
+            assert counts == [min(limit, len(common))] * 2, (limit, sources)
+
+
+@quick
 def test_sort_in_slices(context):
     draw = context.random
     numbers = [b"-inf", b"inf", b"-0", b"0", b"0.0", b"1e2", b"100", *(b"%g" % draw.uniform(-9, 9) for _ in range(500))]

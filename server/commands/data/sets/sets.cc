@@ -1,17 +1,16 @@
 // Sets.
-#include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
 #include <algorithm>
 #include <string>
 #include <vector>
 
-#include "base/hash.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/bulk_commands.h"
 #include "server/commands/data/common/collection.h"
 #include "server/commands/data/common/collection_scan.h"
 #include "server/commands/data/common/long_read.h"
+#include "server/commands/data/common/member_filter.h"
 #include "server/commands/data/common/random_elements.h"
 
 namespace capstan {
@@ -20,11 +19,6 @@ namespace {
 constexpr ElementKind kMember = ElementKind::kMember;
 
 using Members = std::vector<std::string_view>;
-
-// Faster than the standard library's, to which Abseil falls back.
-struct MemberHash {
-  size_t operator()(std::string_view member) const { return hash64(member); }
-};
 
 // --- one set
 
@@ -175,53 +169,16 @@ std::optional<SlicedInput> read_sets(Call& call, Operation operation, size_t fir
   return input;
 }
 
-// Whether reading all of the set is cheaper than looking up so many members.
-bool is_cheaper_to_walk(Call& call, const SlicedInput::Source& set, size_t lookups) {
-  constexpr uint64_t kMinLookups = 12;
-  constexpr uint64_t kMembersPerLookup = 3;
-  return lookups >= kMinLookups && set.size > 0 && set.size <= kMembersPerLookup * lookups &&
-         (call.eval().collections().encoding_flags(set.key) & lmdb_store::kMetLong) == 0;
-}
-
-// Keeps the candidates that the set has, or those that it lacks.
-void filter_by_walk(Call& call, const KeyRef& set, bool in_set, Members& candidates) {
-  absl::flat_hash_map<std::string_view, size_t, MemberHash> indexes;
-  indexes.reserve(candidates.size());
-  for (size_t i = 0; i < candidates.size(); ++i) indexes.try_emplace(candidates[i], i);
-  std::vector<bool> met(candidates.size());
-  call.eval().collections().walk_for_reply(set, 0, false, [&](const Element& element) {
-    if (const auto found = indexes.find(element.id); found != indexes.end()) met[found->second] = true;
-    return true;
-  });
-  size_t kept = 0;
-  for (size_t i = 0; i < candidates.size(); ++i) {
-    if (met[i] == in_set) candidates[kept++] = candidates[i];
-  }
-  candidates.resize(kept);
-}
-
 // The members of the first set that all others have, or that none has. Stops at `limit` members, unless that is 0.
 Members filter_first(Call& call, const SlicedInput& input, Slice slice, bool in_others, uint64_t limit = 0) {
   Members candidates;
   for_each_in_slice(call, input.sources.front().key, slice,
                     [&](const Element& element) { candidates.push_back(call.eval().keep(element.id)); });
-  absl::InlinedVector<const KeyRef*, 4> looked_up;
-  for (const SlicedInput::Source& set : std::span(input.sources).subspan(1)) {
-    if (is_cheaper_to_walk(call, set, limit == 0 ? candidates.size() : std::min<uint64_t>(limit, candidates.size()))) {
-      filter_by_walk(call, set.key, in_others, candidates);
-    } else {
-      looked_up.push_back(&set.key);
-    }
-  }
-  size_t found = 0;
-  for (const std::string_view member : candidates) {
-    const auto agrees = [&](const KeyRef* set) {
-      return call.eval().collections().element(*set, member).has_value() == in_others;
-    };
-    if (std::ranges::all_of(looked_up, agrees)) candidates[found++] = member;
-    if (limit != 0 && found == limit) break;
-  }
-  candidates.resize(found);
+  using Source = SlicedInput::Source;
+  absl::InlinedVector<Source, 4> others(input.sources.begin() + 1, input.sources.end());
+  std::ranges::sort(others, {}, &Source::size);
+  const auto ignore = [](std::string_view, const Source&, const Element&) {};
+  MemberFilter{std::span<const Source>(others), in_others, std::identity(), ignore}.apply(call, candidates, limit);
   return candidates;
 }
 

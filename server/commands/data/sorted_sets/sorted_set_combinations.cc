@@ -9,6 +9,7 @@
 
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/bulk_commands.h"
+#include "server/commands/data/common/member_filter.h"
 #include "server/commands/data/sorted_sets/sorted_set.h"
 
 namespace capstan {
@@ -33,12 +34,6 @@ using Members = std::vector<ScoredMember>;
 
 double score_in(const Source& source, const Element& element) {
   return source.weight * (source.kind == ElementKind::kMember || source.ignores_scores ? 1 : score_of(element));
-}
-
-std::optional<double> score_in(Call& call, const Source& source, std::string_view member) {
-  const std::optional<std::string_view> value = call.eval().collections().element(source.key, member);
-  if (!value) return std::nullopt;
-  return score_in(source, Element{member, *value});
 }
 
 double number_or_zero(double value) { return std::isnan(value) ? 0 : value; }
@@ -77,7 +72,7 @@ void sort_by_size(Sources& sources) {
 Members unite(Call& call, Sources& sources, Aggregate aggregate, Slice slice) {
   sort_by_size(sources);
   Members found;
-  absl::flat_hash_map<std::string_view, size_t> places;
+  absl::flat_hash_map<std::string_view, size_t, MemberHash> places;
   for (const Source& source : sources) {
     for_each_in_slice(call, source.key, slice, [&](const Element& element) {
       const double score = number_or_zero(score_in(source, element));
@@ -96,31 +91,19 @@ Members unite(Call& call, Sources& sources, Aggregate aggregate, Slice slice) {
 // Stops at `limit` members; 0: at none.
 Members intersect(Call& call, Sources& sources, Aggregate aggregate, Slice slice, uint64_t limit = 0) {
   sort_by_size(sources);
-  const auto in_others = [&](ScoredMember& member) {
-    for (const Source& source : std::span(sources).subspan(1)) {
-      const std::optional<double> score = score_in(call, source, member.member);
-      if (!score) return false;
-      member.score = join(aggregate, member.score, *score);
-    }
-    return true;
+  const auto add_score = [aggregate](ScoredMember& member, const Source& source, const Element& element) {
+    member.score = join(aggregate, member.score, score_in(source, element));
   };
-  Members found;
-  for (ScoredMember& member : members_of(call, sources.front(), slice)) {
-    if (in_others(member)) found.push_back(member);
-    if (limit != 0 && found.size() == limit) break;
-  }
+  Members found = members_of(call, sources.front(), slice);
+  MemberFilter{std::span<const Source>(sources).subspan(1), true, &ScoredMember::member, add_score}.apply(call, found,
+                                                                                                          limit);
   return found;
 }
 
 Members subtract(Call& call, const Sources& sources, Slice slice) {
-  const auto in_another = [&](const ScoredMember& member) {
-    for (const Source& source : std::span(sources).subspan(1)) {
-      if (call.eval().collections().element(source.key, member.member)) return true;
-    }
-    return false;
-  };
+  const auto ignore = [](const ScoredMember&, const Source&, const Element&) {};
   Members found = members_of(call, sources.front(), slice);
-  std::erase_if(found, in_another);
+  MemberFilter{std::span(sources).subspan(1), false, &ScoredMember::member, ignore}.apply(call, found, 0);
   return found;
 }
 
