@@ -29,7 +29,7 @@ capstan_batch(${clients_target} client client/pipeline client/pubsub client/trac
 capstan_batch(${clients_target} node/worker commands/connection)
 capstan_batch(capstan-server-admin node node/membership node/sentinel startup)
 capstan_batch(capstan-server-admin admin/health admin/manual http)
-capstan_batch(capstan-server-admin admin commands/admin commands/admin/cluster commands/data/dump)
+capstan_batch(capstan-server-admin admin commands/admin commands/admin/cluster)
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
     feed)
 capstan_batch(capstan-server eval memory)
@@ -48,7 +48,7 @@ capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipel
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
-capstan_batch(${commands_target} commands/data/sorted_sets)
+capstan_batch(${commands_target} commands/data/sorted_sets commands/data/dump)
 capstan_batch(${commands_target} commands/data/streams commands/data/keys)
 target_link_libraries(capstan-server PUBLIC capstan-formats
     PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA absl::stacktrace absl::str_format absl::symbolize)

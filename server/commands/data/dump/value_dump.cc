@@ -176,7 +176,8 @@ class ValueDumper {
 
  private:
   // Returns the next rank, or 0 at the end.
-  uint64_t write_by_rank(uint64_t size, uint64_t rank, absl::FunctionRef<void(const Element&)> write) {
+  template <typename Write>
+  uint64_t write_by_rank(uint64_t size, uint64_t rank, Write write) {
     if (rank >= size) return 0;
     evaluation_.collections().walk(key_, rank, false, [&](const Element& element) {
       write(element);
