@@ -27,6 +27,12 @@ class StoredRows {
     CHECK(row.ok(), row.error().message);
     return *row;
   }
+  // Unless the name is long, this does not read the value, which would have to be verified and perhaps decompressed.
+  bool is_among(std::span<TableRow* const> rows) const {
+    if (rows.empty()) return false;
+    const std::string_view name = key_.size() < kMaxKeyBytes ? key_.substr(sizeof sort_key_) : row().id;
+    return std::ranges::any_of(rows, [name](const TableRow* other) { return other->key() == name; });
+  }
   void next() { moved(cursor_->next()); }
 
  private:
@@ -44,10 +50,6 @@ bool has_whole_value(std::string_view payload) {
   if (StringForm text; parse_string_form(payload, text)) return !text.has(kShapeChunked);
   CollectionForm form;
   return parse_collection_form(payload, form) && !form.large;
-}
-
-bool has_row_named(std::span<TableRow* const> rows, std::string_view key) {
-  return std::any_of(rows.begin(), rows.end(), [key](const TableRow* row) { return row->key() == key; });
 }
 
 }  // namespace
@@ -110,7 +112,11 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
   uint64_t name_bytes = 0;
   uint64_t last_position = UINT64_MAX;
   for (size_t bucket = DirtySet::bucket_of(from); bucket / DirtySet::kBucketsPerDatabase == database; ++bucket) {
-    const std::vector<TableRow*> changed = changed_rows(bucket, from, count - std::min(visited, count), running);
+    // Most buckets have no unflushed rows, and those of a small database often have no rows at all.
+    const bool has_changes = !rows_.dirty().key_rows(bucket).empty() || (running && running->bucket(bucket));
+    if (!has_changes && stored.sort_key_in(bucket) == kNoSortKey) continue;
+    const std::vector<TableRow*> changed =
+        has_changes ? changed_rows(bucket, from, count - std::min(visited, count), running) : std::vector<TableRow*>();
     for (size_t i = 0, prefetched = 0;;) {
       for (; prefetched < std::min(i + kRowsAhead, changed.size()); ++prefetched) changed[prefetched]->prefetch();
       const uint64_t at = std::min(i < changed.size() ? changed[i]->sort_key : kNoSortKey, stored.sort_key_in(bucket));
@@ -127,8 +133,8 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
         add_if_visible({at, changed[i]->key(), changed[i]->payload()}, now_ms, out);
       }
       for (; stored.sort_key() == at; stored.next(), ++visited) {
+        if (stored.is_among(std::span(changed).subspan(first, i - first))) continue;
         const StoredRow row = stored.row();
-        if (has_row_named(std::span(changed).subspan(first, i - first), row.id)) continue;
         name_bytes += row.id.size();
         add_if_visible(row, now_ms, out);
         if (!payload_bytes || row.payload.empty()) continue;

@@ -25,6 +25,22 @@ BOOST_FIXTURE_TEST_CASE(a_scan_merges_stored_flushing_and_dirty_rows, Fixture) {
   BOOST_TEST((scan_all(0, 1) == expected));
 }
 
+BOOST_FIXTURE_TEST_CASE(an_unflushed_row_hides_the_stored_one_with_a_name_of_any_length, Fixture) {
+  std::set<std::string> expected;
+  const auto for_each_length = [](char letter, auto use) {
+    for (size_t length = kMaxPlainIdBytes - 1; length <= kMaxPlainIdBytes + 2; ++length)
+      use(std::string(length, letter));
+  };
+  for (const char letter : {'c', 'd'}) for_each_length(letter, [&](const std::string& key) { set(key, "value"); });
+  flush();
+  for_each_length('c', [&](const std::string& key) { set(*expected.insert(key).first, "again"); });
+  for_each_length('d', [&](const std::string& key) {
+    effects.remove(0, key);
+    commit();
+  });
+  BOOST_TEST((scan_all(0, 1) == expected));
+}
+
 BOOST_FIXTURE_TEST_CASE(expired_and_lost_keys_appear_only_in_a_scan_for_everything, Fixture) {
   for (const char* key : {"expired", "lost"}) set(key, "value");
   add_members("set", 1);
