@@ -18,10 +18,13 @@ double seconds(const timeval& time) {
   return static_cast<double>(time.tv_sec) + static_cast<double>(time.tv_usec) / 1'000'000;
 }
 
-std::string operating_system() {
-  utsname name{};
-  uname(&name);
-  return std::string(name.sysname) + " " + name.release + " " + name.machine;
+const std::string& operating_system() {
+  static const std::string kText = [] {
+    utsname name{};
+    uname(&name);
+    return std::string(name.sysname) + " " + name.release + " " + name.machine;
+  }();
+  return kText;
 }
 
 const std::string& executable() {

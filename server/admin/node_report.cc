@@ -2,8 +2,10 @@
 
 #include <absl/container/flat_hash_set.h>
 
+#include <cstdlib>
 #include <filesystem>
 #include <memory>
+#include <optional>
 
 #include "base/check.h"
 #include "base/text_file.h"
@@ -111,8 +113,29 @@ void add_node_health(Worker& worker, NodeReport& report) {
   if (node.peers() != nullptr) add_peer_health(node, report);
 }
 
+// Adding up the allocator's statistics costs as much as the rest of INFO, and some clients send INFO on every new
+// connection. So a measurement serves for a moment, unless the workers have allocated or freed much since.
+MemoryUse recent_memory_use(const std::vector<WorkerReport>& workers) {
+  constexpr int64_t kMaxAgeMs = 100;
+  constexpr int64_t kMaxChangeBytes = 32 << 10;
+  struct Measurement {
+    MemoryUse use;
+    int64_t at_ms;
+    int64_t allocated_bytes;
+  };
+  thread_local std::optional<Measurement> last;
+  int64_t allocated_bytes = 0;
+  for (const WorkerReport& worker : workers) allocated_bytes += worker.allocated_bytes;
+  const int64_t now_ms = monotonic_ms();
+  if (!last || std::abs(now_ms - last->at_ms) >= kMaxAgeMs ||
+      std::abs(allocated_bytes - last->allocated_bytes) > kMaxChangeBytes) {
+    last = {memory_use(), now_ms, allocated_bytes};
+  }
+  return last->use;
+}
+
 NodeReport report_node(Worker& caller, std::vector<WorkerReport> workers, ReportParts parts, bool tls_ports) {
-  const MemoryUse memory = parts.memory ? memory_use() : MemoryUse();
+  const MemoryUse memory = parts.memory ? recent_memory_use(workers) : MemoryUse();
   NodeReport report{.name = own_node_name(caller.settings()),
                     .settings = caller.node().settings(),
                     .topology = topology_of(caller, take_from_workers(workers, &WorkerReport::statuses), tls_ports),

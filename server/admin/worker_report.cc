@@ -12,6 +12,7 @@
 #include "server/feed/standby_store.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker_charges.h"
+#include "server/process/memory_use.h"
 #include "server/shard/shard_figures.h"
 
 namespace capstan {
@@ -147,7 +148,9 @@ WorkerTroubles& WorkerTroubles::operator|=(const WorkerTroubles& other) {
 }
 
 WorkerReport report_worker(Worker& worker, ReportParts parts) {
-  WorkerReport report{.figures = worker_figures(worker), .journal = report_journal(worker.journal())};
+  WorkerReport report{.figures = worker_figures(worker),
+                      .journal = report_journal(worker.journal()),
+                      .allocated_bytes = thread_allocated_bytes()};
   if (parts.clients) add_client_state(worker, report);
   for (const auto& shard : worker.executor().shards()) add_shard_report(worker, *shard, parts, report);
   if (parts.commands) report.by_command = worker.stats().by_command();

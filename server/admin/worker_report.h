@@ -89,6 +89,7 @@ struct WorkerReport {
   std::vector<ShardReport> shards;  // also the spare ones
   std::vector<ShardStatus> statuses;
   JournalReport journal;
+  int64_t allocated_bytes = 0;  // thread_allocated_bytes()
 
   // --- ReportParts::clients
   MemoryCharges charges;

@@ -108,3 +108,15 @@ def test_an_idle_node_returns_the_memory_of_its_flush(context):
     loaded = anonymous_kb()
     wait_for(lambda: data_file(server).stat().st_size > 25_000_000, "the idle shard is flushed", 60)
     wait_for(lambda: anonymous_kb() < loaded + 5000, "the memory is returned", 60)
+
+
+@quick
+def test_info_shows_a_large_write_at_once(context):
+    """INFO reuses its last measurement for a moment, but not after the workers have allocated much."""
+    context.require_capstan()
+    server = context.server()
+    with server.connect() as client:
+        for number in range(3):
+            before = allocated_bytes(server)
+            client.call("SETRANGE", number, 8 << 20, "x")
+            assert allocated_bytes(server) > before + (4 << 20)
