@@ -1,5 +1,6 @@
 #include "base/number_text.h"
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <charconv>
@@ -22,6 +23,31 @@ constexpr size_t kMaxFloatText = 5 * 1024 - 1;
 static_assert(std::numeric_limits<long double>::max_exponent10 + 32 < kMaxFloatText);
 
 bool is_space(char c) { return c == ' ' || (c >= '\t' && c <= '\r'); }
+
+// Writes what "%.17Lf" does, several times as fast, and returns the end. Returns nullptr unless the whole part and the
+// fraction's significand fit in 64 bits each.
+char* write_fixed(char* to, long double value) {
+  constexpr uint64_t kScale = 100'000'000'000'000'000;
+  const long double magnitude = std::fabs(value);
+  if (magnitude >= 0x1p63L) return nullptr;
+  auto whole = static_cast<uint64_t>(magnitude);
+  int exponent = 0;
+  const long double significand = std::frexp(magnitude - static_cast<long double>(whole), &exponent) * 0x1p64L;
+  const auto bits = static_cast<uint64_t>(significand);
+  if (static_cast<long double>(bits) != significand) return nullptr;
+  // The product has at most 121 bits, so any longer shift gives 0 too.
+  const int shift = std::min(64 - exponent, 127);
+  const __uint128_t product = __uint128_t{bits} * kScale;
+  const __uint128_t below_half = (__uint128_t{1} << (shift - 1)) - 1;
+  const auto decimals =
+      static_cast<uint64_t>((product + below_half + (product >> shift & 1)) >> shift);  // ties to even
+  whole += decimals / kScale;
+  if (value < 0) *to++ = '-';
+  char* const point = store_integer(to, whole);
+  char* const end = store_integer(point, kScale + decimals % kScale);
+  *point = '.';  // in place of the 1 that keeps the leading zeros
+  return end;
+}
 
 }  // namespace
 
@@ -61,7 +87,9 @@ void append_long_double(std::string& out, long double value) {
     return;
   }
   std::array<char, kMaxFloatText + 1> buffer;
-  const int printed = std::snprintf(buffer.data(), buffer.size(), "%.17Lf", value);
+  const char* const end = write_fixed(buffer.data(), value);
+  const ptrdiff_t printed =
+      end != nullptr ? end - buffer.data() : std::snprintf(buffer.data(), buffer.size(), "%.17Lf", value);
   CHECK(printed > 0 && static_cast<size_t>(printed) < buffer.size());
   std::string_view text(buffer.data(), static_cast<size_t>(printed));
   text.remove_suffix(text.size() - 1 - text.find_last_not_of('0'));

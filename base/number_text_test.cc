@@ -1,6 +1,9 @@
 #include "base/number_text.h"
 
 #include <boost/test/unit_test.hpp>
+#include <cmath>
+#include <cstdio>
+#include <random>
 
 #include "base/digits.h"
 #include "base/extended_float.h"
@@ -89,6 +92,26 @@ BOOST_AUTO_TEST_CASE(integers_print_in_decimal) {
   std::string out = "n=";
   append_integer(out, INT64_MIN);
   BOOST_TEST(out == "n=-9223372036854775808");
+}
+
+BOOST_AUTO_TEST_CASE(floats_are_written_as_printf_rounds_them) {
+  const auto check = [](long double value) {
+    char buffer[100];
+    std::string expected(buffer, static_cast<size_t>(std::snprintf(buffer, sizeof buffer, "%.17Lf", value)));
+    expected.erase(expected.find_last_not_of('0') + 1);
+    if (expected.ends_with('.')) expected.pop_back();
+    std::string text;
+    append_long_double(text, value);
+    BOOST_REQUIRE_EQUAL(text, expected == "-0" ? "0" : expected);
+  };
+  for (const long double value : {0.0L, -0.0L, 5e-18L, -1e-4000L, 1 - 0x1p-64L, 10 - 0x1p-60L, 0x1p63L - 0.5L, 0x1p63L})
+    check(value);
+  std::mt19937_64 random(1);
+  for (int i = 0; i < 50'000; ++i) {
+    const auto significand = static_cast<long double>(random() >> random() % 64);
+    check(std::ldexp(i % 2 == 0 ? significand : -significand, 10 - static_cast<int>(random() % 150)));
+    check(std::ldexp(significand, -18));  // a tie if it is odd
+  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()
