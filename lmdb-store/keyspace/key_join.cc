@@ -4,7 +4,6 @@
 #include <optional>
 
 #include "base/check.h"
-#include "base/number_text.h"
 #include "lmdb-store/collections/inline_batch.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/stored_string.h"
@@ -101,7 +100,7 @@ bool KeyJoin::join_string(KeyTarget& target, const KeyEffect& effect, const Reco
   const RowStanding before = present ? standing_of(old, target.hash, logs_) : RowStanding{};
   bool exists = present && !effect.remove;
   StringForm form = exists ? old : StringForm{};
-  const ElementEffect* chunk_splice = nullptr;
+  const ElementEffect* new_splice = nullptr;
   for (const ElementEffect& element : effect.elements) {
     if (element.has_over || element.origin == Origin::kBitmap || is_blind_increment(element, head.dot.log))
       return false;
@@ -123,7 +122,7 @@ bool KeyJoin::join_string(KeyTarget& target, const KeyEffect& effect, const Reco
     } else if (is_string && (element.action == Action::kAdd || element.action == Action::kSplice)) {
       const bool contained = head.dot.number <= form.amended_last;
       if (!exists || !amend_string(form, element, head, replay, *log)) return false;
-      if (form.has(kShapeChunked) && element.action == Action::kSplice && !contained) chunk_splice = &element;
+      if (element.action == Action::kSplice && !contained) new_splice = &element;
     } else {
       return false;
     }
@@ -136,12 +135,15 @@ bool KeyJoin::join_string(KeyTarget& target, const KeyEffect& effect, const Reco
     if (target.row) writer_.store_absent(target, before);
     return true;
   }
-  if (chunk_splice) chunks_.splice(form, chunk_splice->offset, chunk_splice->value, DirtySet::bucket_of(target.sort()));
-  writer_.store_string(target, form, before);
+  if (new_splice != nullptr) {
+    writer_.splice_string(target, form, new_splice->offset, new_splice->value, before);
+  } else {
+    writer_.store_string(target, form, before);
+  }
   return true;
 }
 
-// Applies the Raft log's increment or splice of its own version to the form. The caller splices a chunked string.
+// Applies the Raft log's increment or splice of its own version to the form. The caller writes a splice's bytes.
 bool KeyJoin::amend_string(StringForm& form, const ElementEffect& effect, const RecordHead& head, Replay replay,
                            uint16_t log) {
   if (!head.dot.log.agreed() || form.dot.log != log || form.dot.number != effect.anchor.number ||
@@ -153,18 +155,12 @@ bool KeyJoin::amend_string(StringForm& form, const ElementEffect& effect, const 
     return true;
   }
   if (effect.action == Action::kAdd) {
-    if (form.has(kShapeChunked) || effect.addend.is_real()) return false;
-    const std::optional<int64_t> value = parse_integer(form.value);
-    int64_t sum = 0;
-    if (!value || __builtin_add_overflow(*value, effect.addend.as_integer(), &sum)) return false;
-    amended_value_.clear();
-    append_integer(amended_value_, sum);
+    if (form.has(kShapeChunked)) return false;
+    amended_value_.assign(form.value);
+    add_in_place(ElementKind::kString, amended_value_, effect.addend);
     form.value = amended_value_;
   } else if (!form.has(kShapeChunked)) {
     if (std::max<uint64_t>(form.value.size(), effect.offset + effect.value.size()) > kChunkBytes) return false;
-    amended_value_.assign(form.value);
-    splice(amended_value_, effect.offset, effect.value);
-    form.value = amended_value_;
   }
   form.shape |= kShapeAmended;
   form.amended_last = head.dot.number;

@@ -11,6 +11,7 @@
 #include "quorum/model/blind_increment.h"
 #include "quorum/model/contribution_folding.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/join.h"
 #include "quorum/model/version.h"
 
 namespace capstan::lmdb_store {
@@ -153,6 +154,30 @@ void KeyWriter::store_string(KeyTarget& target, const StringForm& form, const Ro
   std::memcpy(to, head, head_bytes);
   if (!value.empty()) std::memcpy(to + head_bytes, value.data(), value.size());
   account(target, sort, before, standing_of(stored, target.hash, logs_));
+}
+
+// The value stays where it is if the row has room, and the head keeps its size.
+void KeyWriter::splice_string(KeyTarget& target, StringForm& form, uint64_t offset, std::string_view bytes,
+                              const RowStanding& before) {
+  const uint64_t sort = target.sort();
+  if (form.has(kShapeChunked)) {
+    chunks_.splice(form, offset, bytes, DirtySet::bucket_of(sort));
+    return store_string(target, form, before);
+  }
+  char head[kMaxShortHeadBytes];
+  const auto head_bytes = static_cast<size_t>(write_string_head(head, form) - head);
+  const size_t old_size = form.value.size();
+  const size_t size = std::max<size_t>(old_size, offset + bytes.size());
+  if (head_bytes + old_size != target.row->payload().size() || !rows_.writes_in_place(*target.row, head_bytes + size)) {
+    splice(payload_.assign(form.value), offset, bytes);
+    form.value = payload_;
+    return store_string(target, form, before);
+  }
+  rows_.write_key(target, sort, head_bytes + size);
+  char* const value = std::copy_n(head, head_bytes, target.row->payload_data());
+  if (offset > old_size) std::fill(value + old_size, value + offset, '\0');
+  bytes.copy(value + offset, bytes.size());
+  account(target, sort, before, standing_of(form, target.hash, logs_));
 }
 
 bool KeyWriter::try_long_string(KeyTarget& target, const KeyState& state, const RowStanding& before) {

@@ -43,6 +43,9 @@ class KeyWriter {
   // --- one form; the caller drops the old value's chunks or pages
   // Moves a long value to chunks.
   void store_string(KeyTarget& target, const StringForm& form, const RowStanding& before);
+  // The same after a splice. The form's value must be that of the target's row.
+  void splice_string(KeyTarget& target, StringForm& form, uint64_t offset, std::string_view bytes,
+                     const RowStanding& before);
   void store_outline(KeyTarget& target, const StoredString& string, const RowStanding& before);
   // Moves the elements to pages if the row cannot hold them.
   void store_collection(KeyTarget& target, CollectionForm& form, Elements& elements, const RowStanding& before);
