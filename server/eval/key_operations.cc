@@ -128,7 +128,7 @@ bool KeyOperations::rewrite(const KeyRef& key) {
   return true;
 }
 
-// A copy decodes the whole key in one call, so its size is charged first.
+// A copy reads the whole key in one call, so its size is charged first.
 void KeyOperations::expect_copy(const LoadedKey& source) {
   MemoryMeter& memory = state_.writes.memory;
   if (source.long_string != nullptr) return memory.expect_write(source.long_string->size(), 1);
@@ -153,24 +153,36 @@ void KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
   const ElementKind source_kind = source.kind;
   const int64_t expiry = expire_at_ms(from);
   expect_copy(source);
-  KeyState decoded;
-  if (source.long_string != nullptr) {
-    decoded = source.long_string->state();
-  } else if (source.is_decoded || source.changed != nullptr) {
-    decoded = source.is_decoded ? *source.state : source.changed->state();
-  } else {
-    state_.view.decode_row(decoded);
-  }
   Effects& effects = state_.writes.effects;
   std::vector<Element> copies;
-  for (const ElementState& element : decoded.elements()) {
+  // `read_value` is not called for an element that is left out, because its conflicts do not count.
+  const auto add_copy = [&](std::string_view id, int64_t deadline_ms, auto read_value) {
+    if (is_json_edit(source_kind, id) || has_passed(deadline_ms, state_.writes.now_ms)) return;
+    copies.push_back({effects.keep(id), effects.keep(read_value()), deadline_ms});
+  };
+  const auto add_resolved = [&](std::string_view id, const Versions& versions) {
+    add_copy(id, deadline_of(versions),
+             [&] { return state_.conflicts.read_value(from, source_kind, id, versions, resolved_); });
+  };
+  if (source.is_collection) {
+    copies.reserve(source.collection_form.count);
+    state_.view.elements().visit([&](const lmdb_store::ElementView& element) {
+      if (!element.general) return add_copy(element.place.id, element.deadline.at_ms, [&] { return element.value; });
+      add_resolved(element.place.id, lmdb_store::versions_of(element, state_.keyspace.logs()));
+    });
+  } else {
+    KeyState decoded;
+    if (source.long_string != nullptr) {
+      decoded = source.long_string->state();
+    } else if (source.is_decoded) {
+      decoded = *source.state;
+    } else {
+      state_.view.decode_row(decoded);
+    }
     // Elements that a type conflict hides are not copied: with equal timestamps, they could become visible.
-    if (element.kind != source_kind || is_json_edit(source_kind, element.id)) continue;
-    const int64_t deadline_ms = deadline_of(element.versions);
-    if (has_passed(deadline_ms, state_.writes.now_ms)) continue;
-    const std::string_view value =
-        state_.conflicts.read_value(from, source_kind, element.id, element.versions, resolved_);
-    copies.push_back({effects.keep(element.id), effects.keep(value), deadline_ms});
+    for (const ElementState& element : decoded.elements()) {
+      if (element.kind == source_kind) add_resolved(element.id, element.versions);
+    }
   }
   if (source_kind == ElementKind::kJson) {
     EvaluatedDocument document(state_, from);
