@@ -281,8 +281,9 @@ Time Group::time_to_write(Index first, Index last) const {
 // How long the oldest write has waited for its sync, as of the last tick, which allows for stalls of this replica.
 Time Group::disk_delay() const { return written_.empty() ? 0 : ticked_at_ - written_.front().since; }
 
+// A check that comes early with a heartbeat needs no wake-up of its own.
 void Group::tick_leader() {
-  if (now_ < check_at_) return;
+  if (now_ < std::min(check_at_, next_heartbeat_)) return;
   check_at_ = now_ + options_.heartbeat;
   begin_term();
   const Time since = now_ - longest_silence();

@@ -138,7 +138,12 @@ void Link::advance_handshake(size_t bytes) {
 
 // ---- whether the peer can be reached
 
-void Link::schedule_look() { set_deadline(limits_.silence_ms * 1000 / LinkHealth::kSamplesPerSilence); }
+// All links look at the same moments, and so share a wake-up. A look that comes late leaves out a moment that is near.
+void Link::schedule_look() {
+  const int64_t interval_us = std::max<int64_t>(limits_.silence_ms * 1000 / LinkHealth::kSamplesPerSilence, 1);
+  const int64_t now_us = monotonic_ns() / 1000;
+  set_deadline((now_us + interval_us * 3 / 2) / interval_us * interval_us - now_us);
+}
 
 void Link::look_for_life() {
   const int64_t now_ms = monotonic_ms();

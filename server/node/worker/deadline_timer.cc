@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 
 namespace capstan {
 
@@ -18,17 +19,24 @@ DeadlineTimer::~DeadlineTimer() {
   close(descriptor_);
 }
 
+// Postponing costs a system call, and saves a wake-up. A busy loop needs no wake-up, so it seldom postpones.
 void DeadlineTimer::wake_by(int64_t deadline_ns) {
-  if (deadline_ns >= armed_ns_) return;
+  constexpr int64_t kPostponeAfterNs = 2'000'000;
+  if (!has_expired_ && (deadline_ns == armed_ns_ || deadline_ns == INT64_MAX)) return;
+  const int64_t now_ns = boot_ns();
+  if (!has_expired_ && deadline_ns > armed_ns_ && now_ns - set_at_ns_ < kPostponeAfterNs) return;
+  has_expired_ = false;
   armed_ns_ = deadline_ns;
+  set_at_ns_ = now_ns;
   constexpr int64_t kSecondNs = 1'000'000'000;
-  const itimerspec time{{}, {deadline_ns / kSecondNs, deadline_ns % kSecondNs}};
+  itimerspec time{};
+  if (deadline_ns != INT64_MAX) time.it_value = {deadline_ns / kSecondNs, deadline_ns % kSecondNs};
   CHECK(timerfd_settime(descriptor_, TFD_TIMER_ABSTIME, &time, nullptr) == 0);
 }
 
-void DeadlineTimer::on_expiry(evutil_socket_t descriptor, short, void* self) {
-  uint64_t expirations = 0;
-  if (read(descriptor, &expirations, sizeof expirations) > 0) static_cast<DeadlineTimer*>(self)->armed_ns_ = INT64_MAX;
+// The descriptor stays readable until wake_by() sets the timer again, which saves a read.
+void DeadlineTimer::on_expiry(evutil_socket_t, short, void* self) {
+  static_cast<DeadlineTimer*>(self)->has_expired_ = true;
 }
 
 }  // namespace capstan

@@ -1,5 +1,6 @@
 // Wakes an event loop at or before a deadline. libevent's own timers either follow the kernel's tick, which turns 1 ms
-// into 4 ms, or cost a system call in every iteration. This one makes a call only when the deadline comes closer.
+// into 4 ms, or cost a system call in every iteration. This one makes a call when the deadline comes closer, and
+// only now and then when it moves away.
 #pragma once
 
 #include <event2/event.h>
@@ -14,7 +15,7 @@ class DeadlineTimer {
   DeadlineTimer(const DeadlineTimer&) = delete;
   ~DeadlineTimer();
 
-  // On the clock of boot_ns(). An earlier deadline that has not fired stays, so call this in every iteration.
+  // On the clock of boot_ns(). An earlier deadline may stay. Call this before every iteration that waits.
   void wake_by(int64_t deadline_ns);
 
  private:
@@ -23,6 +24,8 @@ class DeadlineTimer {
   const int descriptor_;
   event* const event_;
   int64_t armed_ns_ = INT64_MAX;
+  int64_t set_at_ns_ = 0;
+  bool has_expired_ = false;
 };
 
 }  // namespace capstan

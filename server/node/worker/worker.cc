@@ -121,13 +121,14 @@ int64_t Worker::end_turn() {
   return deadline_ns;
 }
 
-// In a cluster the loop runs at least once per heartbeat. After a longer gap a Raft group assumes that the process was
-// suspended, and does not campaign (Group::tick).
+// In a cluster the loop runs about once per heartbeat. After a much longer gap a Raft group assumes that the process
+// was suspended, and does not campaign (Group::tick). The extra quarter lets the leader's heartbeat wake a follower
+// first.
 int64_t Worker::next_deadline() {
   const int64_t timeout_ms =
       std::min({executor().next_timeout_ms(), clients().shares().next_turn_ms(), host_.row_room().next_turn_ms()});
   if (node_.peers() == nullptr && timeout_ms == INT64_MAX) return INT64_MAX;
-  int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
+  int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms * 5 / 4) : kTickMs;
   if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
   const int64_t now = boot_ns();
   const int64_t deadline = std::min({now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline(),
