@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/table/arity.h"
+#include "server/table/command_info.h"
 
 namespace capstan {
 namespace {
@@ -73,7 +74,7 @@ void write_call_item(uint64_t id, const PlainCall& call, FieldWriter& fields) {
   fields.u64(id);
   fields.varint(call.origin.reply_to.client);
   if (call.ticket.number != 0) fields.varint(2 * call.ticket.number + (call.ticket.follows_calls ? 1 : 0));
-  fields.bytes(call.spec.name);
+  call.spec.container == nullptr ? fields.bytes(call.spec.name) : fields.bytes(command_full_name(call.spec));
   fields.varint(call.words.size());
   for (const std::string_view argument : call.words) fields.bytes(argument);
 }
@@ -88,11 +89,13 @@ void write_answer_item(uint64_t id, uint64_t weight, std::string_view reply, Enc
 
 }  // namespace
 
+// Release 0.8 takes an item for the previous command if its name is that command's own word. So a subcommand such as
+// SCRIPT EXISTS stays out. No subcommand with keys has the word of a command that is forwarded.
 bool fits_in_batch(const CommandSpec& spec, std::span<const std::string_view> words) {
   if (words.size() > kMaxItemArguments) return false;
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += word.size();
-  return bytes <= kMaxItemBytes && spec.container == nullptr;
+  return bytes <= kMaxItemBytes && (spec.container == nullptr || has_keys(spec));
 }
 
 void batch_call(uint64_t id, const PlainCall& call, MessageBuffer& out) {
@@ -177,7 +180,7 @@ std::unique_ptr<Task> CallBatchReader::next() {
   arguments_.clear();
   while (items_.ok() && arguments_.size() < count) arguments_.push_back(items_.bytes());
   if (!items_.ok()) return nullptr;
-  if (spec_ == nullptr || spec_->name != name || !arity_fits(*spec_, count))
+  if (std::exchange(name_, name) != name || spec_ == nullptr || !arity_fits(*spec_, count))
     spec_ = find_forwarded_command(name, count);
   auto task = std::make_unique_for_overwrite<Task>();
   static_cast<RequestOrigin&>(*task) = origin_;

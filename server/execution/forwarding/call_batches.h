@@ -3,7 +3,7 @@
 //
 //   calls 1 <shard> <head> <item>*
 //     head  u8 level, u8 RESP version, u8 database, u8 no-touch, varint timeout in ms, varint reply limit
-//     item  u64 id, varint client, bytes command name, varint count, bytes argument*
+//     item  u64 id, varint client, bytes full command name, varint count, bytes argument*
 //   answers 1 <calling worker> <head> <item>*
 //     head  clock that the replies may show
 //     item  u64 id, varint weight, bytes reply
@@ -71,7 +71,9 @@ class CallBatchReader {
   RequestOrigin origin_;
   BasicConsistency consistency_;
   absl::InlinedVector<std::string_view, 8> arguments_;
-  const CommandSpec* spec_ = nullptr;  // of the last call
+  // Of the last call.
+  std::string_view name_;
+  const CommandSpec* spec_ = nullptr;
 };
 
 // kInvalid: malformed. The answers before that place have been taken.

@@ -315,6 +315,26 @@ BOOST_AUTO_TEST_CASE(a_batch_carries_what_single_calls_do) {
   BOOST_TEST((read.ok() && id == sent.size()));
 }
 
+BOOST_AUTO_TEST_CASE(a_batch_names_a_subcommand_in_full) {
+  Task sent = command({"get", "k"});
+  sent.spec = find_by_full_name("object|encoding");
+  sent.payload = arguments({"object", "encoding", "k"});
+  MessageBuffer calls;
+  BOOST_REQUIRE(batch_call(1, sent, calls));
+  const std::unique_ptr<Task> task = CallBatchReader(Message(calls.messages()).view()).next();
+  BOOST_TEST((task != nullptr && task->spec == sent.spec));
+}
+
+// Release 0.8 would take that command for the subcommand before it.
+BOOST_AUTO_TEST_CASE(no_subcommand_in_a_batch_has_the_name_of_a_forwarded_command) {
+  for (size_t number = 0; number < command_count(); ++number) {
+    const CommandSpec& spec = command_by_number(number);
+    if (spec.container == nullptr || !fits_in_batch(spec, {})) continue;
+    const CommandSpec* const namesake = find_by_full_name(spec.name);
+    BOOST_TEST((namesake == nullptr || namesake->run == nullptr || namesake->scope == Scope::kConnection), spec.name);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(a_batch_carries_quorums_clocks_and_scripts) {
   const Clock seen{{LogId{5}, 7}};
   Task sent = command({"eval", "return 1", "0"});

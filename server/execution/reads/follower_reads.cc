@@ -27,10 +27,11 @@ bool FollowerReads::can_follow(Shard& shard) const {
   return shard.clustered() && !shard.replica().leads() && shard.serves(Level::kLocal) && !gate_.guards(shard.id());
 }
 
+// The leader runs subcommands, because only it has the idle time that RESTORE has set, which OBJECT reports.
 bool FollowerReads::offers_read(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency) {
   const bool names_its_keys =
       (spec.scope == Scope::kShard || spec.scope == Scope::kSplit) && has_keys(spec) && !spec.is(kReadsPatterns);
-  if (!names_its_keys || consistency.read.is_set() || consistency.write.is_set() ||
+  if (!names_its_keys || spec.container != nullptr || consistency.read.is_set() || consistency.write.is_set() ||
       consistency.timeout_ms < kMinFollowerTimeoutMs) {
     return false;
   }
