@@ -80,11 +80,11 @@ constexpr uint64_t kKeys = 24;
 std::string key_name(uint64_t number) { return "k" + std::to_string(number); }
 
 // Most keys keep one type, so that few commands fail.
-CommandWords random_command(Random& random) {
+CommandWords random_command(Random& random, uint64_t keys_of_a_type) {
   const std::string text = std::to_string(random.below(100));
-  const std::string a = key_name(random.below(kKeys / 2));
-  const std::string b = key_name(random.below(kKeys / 2));
-  const std::string list = key_name(kKeys / 2 + random.below(kKeys / 2));
+  const std::string a = key_name(random.below(keys_of_a_type));
+  const std::string b = key_name(random.below(keys_of_a_type));
+  const std::string list = key_name(kKeys / 2 + random.below(keys_of_a_type));
   const Commands choices = {{"set", a, text},
                             {"set", a, text, "nx"},
                             {"incr", a},
@@ -99,6 +99,8 @@ CommandWords random_command(Random& random) {
                             {"rpush", list, text},
                             {"rpush", list, text, "x"},
                             {"lpop", list},
+                            {"ltrim", list, "0", "3"},
+                            {"object", "refcount", list},
                             {"lrange", list, "0", "-1"},
                             {"incr", list},
                             {"expire", a, "0"},
@@ -161,7 +163,8 @@ BOOST_AUTO_TEST_CASE(random_pipelines_get_the_replies_that_they_get_without_grou
   with_new_seeds({.sanitized = 1, .usual = 40}, [](uint64_t seed) {
     Random random(seed);
     Commands pipeline(20 + random.below(100));
-    for (CommandWords& words : pipeline) words = random_command(random);
+    const uint64_t keys_of_a_type = 1 + random.below(random.below(2) == 0 ? 3 : kKeys / 2);
+    for (CommandWords& words : pipeline) words = random_command(random, keys_of_a_type);
     const Replies right = without_groups([&] { return play({seed}, pipeline, Fault::kNone, 0); });
     for (uint8_t fault = 0; fault < static_cast<uint8_t>(Fault::kCount); ++fault) {
       const Setup setup{.seed = seed, .workers = 1 + static_cast<unsigned>(random.below(2))};
@@ -174,7 +177,7 @@ BOOST_AUTO_TEST_CASE(random_pipelines_get_the_replies_that_they_get_without_grou
   });
 }
 
-BOOST_AUTO_TEST_CASE(commands_on_distinct_keys_share_entries_within_limits) {
+BOOST_AUTO_TEST_CASE(commands_share_entries_within_limits) {
   const auto entries_for = [](const Commands& pipeline, bool at_leader) {
     World w;
     const consensus::Index before = w.last_entry();
@@ -187,7 +190,11 @@ BOOST_AUTO_TEST_CASE(commands_on_distinct_keys_share_entries_within_limits) {
     BOOST_TEST(entries_for(on_distinct_keys(100, "incr"), at_leader) == 2U);
     BOOST_TEST(entries_for(on_distinct_keys(16, "rpush", {std::string(3000, 'x')}), at_leader) == 3U);
     BOOST_TEST(entries_for(on_distinct_keys(16, "rpush", {std::string(5000, 'x')}), at_leader) == 16U);
-    BOOST_TEST(entries_for({{"incr", "a"}, {"incr", "b"}, {"incr", "a"}, {"incr", "c"}}, at_leader) == 2U);
+    BOOST_TEST(entries_for({{"incr", "a"}, {"incr", "b"}, {"incr", "a"}, {"incr", "c"}}, at_leader) == 1U);
+    BOOST_TEST(entries_for({{"incr", "a"}, {"exists", "b"}, {"incr", "a"}}, at_leader) == 2U);
+    BOOST_TEST(entries_for({{"incr", "a"}, {"exists", "a"}, {"incr", "a"}}, at_leader) == 1U);
+    BOOST_TEST(entries_for(Commands(64, {"incr", "a"}), at_leader) == 2U);
+    BOOST_TEST(entries_for(Commands(4, {"rpush", "a", std::string(3000, 'x')}), at_leader) == 4U);
     BOOST_TEST(entries_for({{"incr", "a"}, {"exists", "b"}, {"incr", "c"}}, at_leader) == 1U);
   }
 }
@@ -196,7 +203,9 @@ BOOST_AUTO_TEST_CASE(mutant_keeps_a_record_open_for_a_command_on_one_of_its_keys
   for (const SharedRecordMutant mutant : {SharedRecordMutant::kNone, SharedRecordMutant::kIgnoresRepeatedKeys}) {
     const ActiveMutant switched_on(mutant);
     World w;
-    const Replies replies = w.call(w.follower, {{"incr", "a"}, {"incr", "b"}, {"exists", "b"}});
+    Commands pipeline = on_distinct_keys(16, "incr");
+    pipeline.push_back({"exists", key_name(12)});
+    const Replies replies = w.call(w.follower, pipeline);
     BOOST_TEST((replies.back() == ":1\r\n") == (mutant == SharedRecordMutant::kNone));
   }
 }

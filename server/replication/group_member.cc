@@ -220,16 +220,16 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
 }
 
 // The journal's room is reserved here, so that a full disk refuses this record and not the earlier ones.
-Result<> GroupMember::propose_shared(const Record& record, std::string_view receipts, std::string_view mark) {
+Result<> GroupMember::propose_shared(const Record& record, SharedRecord::Part part, std::string_view receipts,
+                                     std::string_view mark) {
   CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
   const bool opens = !shared_.is_open();
   if (opens) shared_.open(record, retired_writers_.shorten(record.context), mark);
   const auto reserve = [this](size_t bytes) { return replica_.reserve_proposal(proposed_bytes_ = bytes); };
-  if (!shared_.add(record, receipts, reserve)) return Error{ErrorCode::kFull, "no room in the journal"};
+  if (!shared_.add(record, part, receipts, reserve)) return Error{ErrorCode::kFull, "no room in the journal"};
   if (opens) {
     services_.clock.advance_to(record.hlc);
     settler_.proposed(record.context, record.dot.number);
-    pending_.add(record);  // a hot key then costs no more than without a group
   }
   return {};
 }
@@ -237,7 +237,7 @@ Result<> GroupMember::propose_shared(const Record& record, std::string_view rece
 void GroupMember::append_shared(Time now) {
   const uint64_t number = next_number();
   const size_t keys = shared_.keys();
-  if (!shared_.later_effects().empty()) pending_.extend_lazily(shared_.head(), shared_.later_effects());
+  pending_.extend_lazily(shared_.head(), shared_.effects());
   const RecordEncoder::Encoded entry = shared_.close();
   CHECK(group().propose(entry.bytes, now, entry.shared()) == number, "groups rule 1: the leader still serves");
   credit().note_proposed(entry.bytes.size(), keys);

@@ -140,10 +140,11 @@ class GroupMember {
   // `receipts` follow the record in its entry (receipt.h).
   Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
   // Like propose(), but adds the record to the shared record, which it opens if necessary. Until append_shared(), the
-  // Raft log and next_number() do not change, and pending() may lack the keys. So the caller must call append_shared()
+  // Raft log and next_number() do not change, and pending() lacks the keys. So the caller must call append_shared()
   // before anything else uses the Raft group or those keys.
   // `mark` is as for SharedRecord::open(). Precondition: serves(), and shared().can_add() if that is open.
-  Result<> propose_shared(const Record& record, std::string_view receipts, std::string_view mark);
+  Result<> propose_shared(const Record& record, SharedRecord::Part part, std::string_view receipts,
+                          std::string_view mark);
   const SharedRecord& shared() const { return shared_; }
   // Closes the shared record, and appends it to the Raft log. Precondition: it is open.
   void append_shared(consensus::Time now);

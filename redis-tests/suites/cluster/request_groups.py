@@ -33,19 +33,19 @@ def applied(node):
     return fields(node.call("CAPSTAN", "SHARD", 0).plain())["applied"]
 
 
-def wait_for_one_entry(leader, node):
+def wait_for_one_entry(leader, node, commands=tuple(("SET", key, 1) for key in KEYS)):
     """Other entries, such as an archiver's acknowledgement, may fall between the two counts."""
     def count_entries():
         before = applied(leader)
-        values(client, [("SET", key, 1) for key in KEYS])
+        values(client, commands)
         return applied(leader) - before
 
     with node.connect() as client:
-        wait_for(lambda: count_entries() == 1, "16 SETs through %s share an entry" % node)
+        wait_for(lambda: count_entries() == 1, "the commands through %s share an entry" % node)
 
 
-def random_command(draw, prefix=""):
-    key, other = (prefix + name for name in draw.choices(KEYS, k=2))
+def random_command(draw, prefix, keys):
+    key, other = (prefix + name for name in draw.choices(keys, k=2))
     number = draw.randrange(100)
     plain = [("SET", key, number), ("SET", key, number, "NX", "GET"), ("GET", key), ("INCR", key), ("DEL", key, other),
              ("MGET", key, other), ("MSET", key, 1, other, 2), ("APPEND", key, 1), ("RENAME", key, other),
@@ -53,14 +53,18 @@ def random_command(draw, prefix=""):
              ("RPUSH", key + "l", *range(number + 1)), ("LPOP", key + "l", 40), ("LLEN", key + "l"),
              ("LMOVE", key + "l", other + "l", "LEFT", "RIGHT"), ("HINCRBY", key + "h", number % 3, 1),
              ("HVALS", key), ("HLEN", key + "h"), ("ZINCRBY", key + "z", 1, number), ("ZPOPMIN", key + "z"),
-             ("ZUNIONSTORE", key + "z", 2, key + "z", other + "z", "AGGREGATE", "MAX"), ("SETRANGE", key, 70000, "x")]
+             ("ZUNIONSTORE", key + "z", 2, key + "z", other + "z", "AGGREGATE", "MAX"), ("SETRANGE", key, 70000, "x"),
+             ("LPUSH", key + "l", number), ("LTRIM", key + "l", 0, number), ("LRANGE", key + "l", 0, -1),
+             ("HDEL", key + "h", number % 3), ("HGET", key + "h", number % 3), ("DEL", key + draw.choice("lhz")),
+             ("ZRANGE", key + "z", 0, -1), ("OBJECT", "REFCOUNT", key + "l")]
     alone = [("PING",), ("GET",), ("SET", key, "x" * 5000), ("SORT", key + "l", "LIMIT", 0, 3),
              ("EVAL", "return redis.call('llen', ARGV[1])", 0, key + "l")]
     return draw.choice(alone if draw.random() < 0.05 else plain)
 
 
 def compare_with_redis(ours, theirs, draw, prefix=""):
-    commands = [random_command(draw, prefix) for _ in range(100)]
+    keys = KEYS[:draw.choice((1, 2, 16))]
+    commands = [random_command(draw, prefix, keys) for _ in range(100)]
     for command, got, expected in zip(commands, ours.pipeline(commands), theirs.pipeline(commands)):
         assert (error_word(got) or got.plain()) == (error_word(expected) or expected.plain()), command
 
@@ -76,6 +80,46 @@ def test_replies_are_those_of_redis(context):
         for node in (leader, follower) * (100 if context.deep else 10):
             with node.connect() as ours:
                 compare_with_redis(ours, theirs, context.random)
+
+
+def test_commands_on_the_same_keys_share_an_entry(context):
+    leader, follower = start(context)
+    for node in (leader, follower):
+        wait_for_one_entry(leader, node, [("INCR", "a"), ("HINCRBY", "b", "field", 1), ("GET", "a")] * 10)
+        wait_for_one_entry(leader, node, [("LPUSH", "capped", "element"), ("LTRIM", "capped", 0, 3)] * 8)
+
+
+def test_a_field_that_is_set_again_comes_last(context):
+    for node in start(context):
+        with node.connect() as client:
+            values(client, [("DEL", "hash"), ("HSET", "hash", "a", 1, "b", 1)])
+            values(client, [("HDEL", "hash", "a"), ("HSET", "hash", "a", 2)])
+            assert client.call("HKEYS", "hash").plain() == [b"b", b"a"]
+
+
+def test_subcommands_join_a_group(context):
+    leader, follower = start(context)
+    follower.call("XADD", "stream", "1-1", "field", "value")
+    wait_for_one_entry(leader, follower, [("SET", "a", 1), ("XINFO", "GROUPS", "stream"), ("SET", "b", 1)])
+
+
+def test_a_command_that_pauses_keeps_the_earlier_writes_to_its_key(context):
+    leader, follower = start(context, {"bulk-threshold": 100})
+    elements = [b"%d" % number for number in range(20_000)]
+    for node in (leader, follower):
+        with node.connect() as client:
+            values(client, [("DEL", "list", "copy"), ("RPUSH", "list", *elements)])
+            commands = [("RPUSH", "list", "a"), ("LRANGE", "list", 0, -1), ("RPUSH", "list", "b"),
+                        ("COPY", "list", "copy"), ("RPOP", "list"), ("LLEN", "copy")]
+            assert values(client, commands) == [20_001, [*elements, b"a"], 20_002, 1, b"b", 20_002]
+
+
+def test_siblings_does_not_name_a_later_write_of_its_group(context):
+    leader, follower = start(context)
+    for node in (leader, follower):
+        with node.connect() as client:
+            _, first, _, second = values(client, [("SET", "a", 1), ("SIBLINGS", "a")] * 2)
+            assert first != second
 
 
 def test_commands_of_a_group_settle_weak_writes(context):
@@ -163,6 +207,8 @@ def test_each_request_is_counted_shown_and_announced(context):
             client.call("CONFIG", "RESETSTAT")
             values(client, commands)
             assert [subscriber.read().plain()[2].decode().split(":")[1] for _ in KEYS] == KEYS
+            values(client, [("DECR", "k0"), ("DEL", "k0"), ("DEL", "k0"), ("SET", "k0", 1)])
+            assert [subscriber.read().plain()[3] for _ in range(3)] == [b"incrby", b"del", b"set"]
             assert info(node, "commandstats")["cmdstat_incr"].startswith("calls=16,")
             monitor.call("MONITOR")
             values(client, commands)

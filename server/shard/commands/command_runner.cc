@@ -28,6 +28,12 @@ void undo_function_calls(Call& call) {
   if ((call.spec->flags & kScripting) != 0) call.scripts->function_calls().undo();
 }
 
+// Subcommands such as OBJECT ENCODING describe how a key is stored. Capstan's own commands, such as SIBLINGS, may show
+// a dot, which must not name later writes too.
+bool works_on_uncommitted_writes(const CommandSpec& spec) {
+  return spec.container == nullptr && spec.since != "capstan";
+}
+
 // A reader of a single node's change feed must not get changes that a power failure can still take back.
 void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal) {
   if (journal.synced() >= journal.end()) return;
@@ -101,7 +107,8 @@ CommandResult CommandRunner::run(Call& call, Level level) {
 }
 
 // Only the effects show whether a command can join the shared record. One that cannot is evaluated a second time, with
-// the next dot. The usual reason, a repeated key, is found beforehand.
+// the next dot. So is one that pauses in a write set with earlier commands. An eviction policy that ranks keys by their
+// use would miss the uses within a write set.
 [[gnu::noinline]] CommandResult CommandRunner::run_in_group(Call& call) {
   const CommandSpec& spec = *call.spec;
   RecordCommitter& records = parts_.records;
@@ -110,19 +117,24 @@ CommandResult CommandRunner::run(Call& call, Level level) {
   if (is_checked) {
     if (const std::optional<Outcome> outcome = check_before(request)) return *outcome;
   }
-  for_each_key(spec, call.args, [&](size_t i) {
-    if (records.shared_record_has(call.args[i])) records.close_shared_record();
-  });
+  const bool may_share_write_set = !is_checked && works_on_uncommitted_writes(spec) && !parts_.catalog.counts_reads();
+  const std::span<const std::string_view> arguments = call.args;
   const size_t reply_start = call.reply().position();
   call.evaluation = &parts_.evaluation;
-  while (true) {
-    OpenRecord record = records.begin_shared(call.now_ms, request.has(kWrite));
+  for (bool continues = records.choose_write_set(call, may_share_write_set);; continues = false) {
+    OpenRecord record = continues ? records.continue_shared(request.has(kWrite))
+                                  : records.begin_shared(call.now_ms, request.has(kWrite));
     if (is_checked) {
       if (std::optional<CommandResult> result = check_in_record(request, record)) return std::move(*result);
     }
-    if (const Outcome outcome = run_alone(call, reply_start); outcome != Outcome::kDone) [[unlikely]]
+    const bool keeps_arguments = continues || (may_share_write_set && record.by_write);
+    if (keeps_arguments) call.args = records.keep_arguments(arguments);
+    const Outcome outcome = run_alone(call, reply_start);
+    call.args = arguments;
+    if (outcome != Outcome::kDone && !continues) [[unlikely]]
       return suspend(call, record, outcome);
-    if (records.try_sharing(record)) [[likely]]
+    record.may_be_continued = keeps_arguments && (call.state == nullptr || *call.state == nullptr);
+    if (outcome == Outcome::kDone && records.try_sharing(record)) [[likely]]
       return conclude(call, record, reply_start, true);
     call.reply().out().truncate(reply_start);
     call.eval().lookups().take();
@@ -141,14 +153,12 @@ CommandResult CommandRunner::run_at_once(Call& call, Level level) {
   return result;
 }
 
-// The leader has to settle weak writes, remove what has expired or lost, and publish events. It also runs subcommands,
-// because only it has the idle time that RESTORE has set, which OBJECT reports.
+// The leader has to settle weak writes, remove what has expired or lost, and publish events.
 TaskOutcome CommandRunner::read_at_follower(Call& call) {
   const CommandSpec& spec = *call.spec;
   const RunningCommandScope running(spec);
   Evaluation& evaluation = parts_.evaluation;
-  if (evaluation.notifier().wants(EventClass::kKeyMiss) || spec.container != nullptr ||
-      !enter_database(call, Level::kStrong) ||
+  if (evaluation.notifier().wants(EventClass::kKeyMiss) || !enter_database(call, Level::kStrong) ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, Level::kStrong, true, &call})) {
     return TaskOutcome::kForward;
   }

@@ -7,6 +7,7 @@
 
 #include <memory>
 #include <optional>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -40,8 +41,12 @@ struct OpenRecord {
   bool completes = false;     // a prepared branch or a committed bulk write, which nothing may refuse any more
   bool only_expires = false;  // it removes only keys and fields whose time is over
   bool proposed = false;
-  bool ends_request = false;  // the request has replied, so the record carries its receipt
-  bool is_shared = false;     // it joins the Raft entry of its group
+  bool ends_request = false;      // the request has replied, so the record carries its receipt
+  bool is_shared = false;         // it joins the Raft entry of its group
+  bool may_be_continued = false;  // the group's next command may be evaluated in the same write set
+  uint8_t earlier_commands = 0;   // of the group, whose effects the write set has too
+
+  bool continues() const { return earlier_commands != 0; }
 };
 
 class RecordCommitter {
@@ -103,11 +108,18 @@ class RecordCommitter {
   // While keys are locked, a proposal may add effects to a record.
   bool shares_records() const { return shares_records_ && !lock_gate_.active(); }
   // As begin() at STRONG, but with the dot and timestamp of the shared record if that is open. begin() closes it.
-  // Precondition of these three: shares_records().
+  // Precondition of these five: shares_records().
   OpenRecord begin_shared(int64_t now_ms, bool by_write);
-  bool shared_record_has(std::string_view key) const { return shard_.member->shared().has_key(key); }
-  // Call it after the evaluation. It sets record.is_shared if the effects fit. It returns false if they do not, and the
-  // shared record has taken their dot. Then close that record, and evaluate the command again.
+  // Returns true if the command should continue the write set of the previous one, which `may_continue` allows.
+  // Otherwise it closes a shared record that has one of the command's keys.
+  bool choose_write_set(const Call& call, bool may_continue);
+  // In place of begin_shared(), after choose_write_set() has returned true.
+  OpenRecord continue_shared(bool by_write);
+  // Returns a copy that lives as long as the write set, which may outlive the request. The span itself is valid until
+  // the next call.
+  std::span<const std::string_view> keep_arguments(std::span<const std::string_view> arguments);
+  // Call it after the evaluation. It sets record.is_shared if the command has effects, and they fit. It returns false
+  // if they do not, and the shared record has taken their dot. Then close that record, and evaluate the command again.
   bool try_sharing(OpenRecord& record);
   void close_shared_record() {
     if (shares_records_ && shard_.member->shared().is_open()) shard_.member->append_shared(boot_ns());
@@ -130,10 +142,18 @@ class RecordCommitter {
   // A write must find this much room before it is evaluated. Larger records are checked when they are encoded.
   static constexpr uint64_t kMinimalRoom = uint64_t{64} << 10;
 
+  // The write set of the shared record's last part.
+  struct SharedWriteSet {
+    uint8_t commands = 0;        // 0: no command may continue it
+    int64_t now_ms = 0;          // of its commands
+    uint64_t written_bytes = 0;  // of its MemoryMeter, before the running command
+  };
+
   OpenRecord begin_at(Level level, int64_t now_ms, bool by_write, std::optional<Hlc> shared_timestamp);
   void await(CommandResult& result, const Completion& completion) const;
   bool is_still_closing() const;
   void free_effects();
+  bool can_be_continued(const OpenRecord& record);
 
   ShardState& shard_;
   const backup::ChangeFeed& feed_;
@@ -145,6 +165,8 @@ class RecordCommitter {
   const ReceiptSource* receipt_source_ = nullptr;
   std::vector<CommandResult> background_results_;
   bool shares_records_ = false;
+  SharedWriteSet shared_write_set_;
+  std::vector<std::string_view> kept_arguments_;
   mutable bool is_closing_ = false;
   const std::shared_ptr<const bool> closers_ = std::make_shared<bool>();  // shared with the states of begin_closing()
 };
