@@ -80,7 +80,7 @@ require_module(JEMALLOC jemalloc jemalloc libjemalloc-dev 5.3)
 require_library(RE2_LIBRARY re2 libre2-dev)  # pkg-config needs half a minute for its dependencies on Abseil
 require_module(OPENSSL openssl OpenSSL libssl-dev 3.0)
 require_module(LIBEVENT libevent_core libevent libevent-dev 2.1.12)
-require_module(EVHTTP libevent_extra "libevent's HTTP server" libevent-dev 0)
+require_module(EVHTTP libevent_extra "libevent's HTTP client" libevent-dev 0)
 require_module(EVTLS libevent_openssl "libevent's OpenSSL support" libevent-dev 0)
 # Lua's C++ build raises errors as exceptions. The modules' pkg-config files would link its C build as well.
 require_module(LUA lua5.1-c++ "Lua 5.1, compiled as C++" liblua5.1-0-dev 0)
@@ -92,6 +92,7 @@ if(fmt_FOUND)  # spdlog's own configuration stops without it
   require_package(spdlog spdlog libspdlog-dev 1.10)
 endif()
 require_package(nlohmann_json nlohmann-json nlohmann-json3-dev 3.11)
+require_package(Boost Boost.Beast libboost-dev 1.74)
 
 if(CAPSTAN_TOOLS)
   require_package(CLI11 CLI11 libcli11-dev 2.1)

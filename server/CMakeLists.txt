@@ -27,8 +27,9 @@ capstan_batch(capstan-server execution execution/blocking execution/forwarding e
     execution/resharding execution/transactions)
 capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking)
 capstan_batch(${clients_target} node/worker commands/connection)
+capstan_batch(${commands_target} http)
 capstan_batch(capstan-server-admin node node/membership node/sentinel startup)
-capstan_batch(capstan-server-admin admin/health admin/manual http)
+capstan_batch(capstan-server-admin admin/health admin/manual)
 capstan_batch(capstan-server-admin admin commands/admin commands/admin/cluster)
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
     feed)

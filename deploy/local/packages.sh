@@ -5,7 +5,7 @@
 # Debian's GCC, CMake and Node.js are too old, so they are in no list.
 server_packages=(binutils libc6-dev ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
   libfmt-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev
-  liblzf-dev liblz4-dev libre2-dev redis-tools mold)
+  liblzf-dev liblz4-dev libre2-dev libboost-dev redis-tools mold)
 build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev
   python3)
 packaging_packages=(dpkg-dev file)
@@ -65,6 +65,7 @@ can_do_without() {  # package
     python3-pytest-xdist) has_module xdist ;;
     python3-*) has_module "${1#python3-}" ;;
     libcli11-dev) has_header CLI/CLI.hpp ;;
+    libboost-dev) has_header boost/beast/http/basic_parser.hpp ;;
     libboost-test-dev) has_header boost/test/unit_test.hpp ;;
     nlohmann-json3-dev) has_header nlohmann/json.hpp ;;
     liblua5.1-0-dev) has_library lua5.1-c++ ;;

@@ -41,12 +41,13 @@ Response refusal_response(const Refusal& refusal) {
 
 }  // namespace
 
-Client::Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes)
+Client::Client(ClientHost& host, int descriptor, bool tls, uint64_t& buffered_bytes, std::function<void()> on_end)
     : host_(host),
-      transport_(
-          host, connection, buffered_bytes, [this] { count_memory(); }, [this] { ask_for_replies(); }),
+      on_end_(std::move(on_end)),
+      transport_(host, descriptor, tls, buffered_bytes, *this),
       proceed_event_(event_new(host.base(), -1, 0, on_proceed, this), event_free) {
-  connection_ = host.clients().add_for(*this, transport_.descriptor());
+  connection_ = host.clients().add_for(*this, descriptor);
+  if (tls) transport_.set_peer_address(connection_->session.peer_address);
   if (connection_->session.has(kClosing)) {
     refusal_ = api_error(decode_reply(connection_->output().view())).response();
     connection_->close_now();
@@ -54,7 +55,7 @@ Client::Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffer
     connection_->session.protocol = resp::Protocol::kResp3;
     connection_->session.name = "http";
   }
-  if (refusal_ || connection_->session.has(kInReserve)) transport_.restrict_to_one_request();
+  if (refusal_ || is_in_reserve()) transport_.restrict_to_one_request();
 }
 
 Client::~Client() {
@@ -70,8 +71,8 @@ void Client::on_closed() {
 }
 
 // Every request authenticates anew, because a proxy may share the connection among users.
-void Client::serve(evhttp_request* request) try {
-  request_ = transport_.receive(request);
+void Client::serve(const Request& request) try {
+  request_ = request;
   if (refusal_) return respond(*refusal_);
   if (connection_ == nullptr) return;
   connection_->session.last_interaction_ms = host_.turn().monotonic_now_ms();
@@ -234,7 +235,7 @@ void Client::count_memory() {
   if (connection_ != nullptr) host_.clients().eviction().count(*connection_);
 }
 
-void Client::ask_for_replies() {
+void Client::on_part_sent() {
   if (connection_ != nullptr) host_.clients().list_output(*connection_);
 }
 
@@ -259,7 +260,13 @@ void Client::finish_exchange() try {
 
 void Client::respond(Response response) {
   if (header_.name != nullptr) response.header = std::exchange(header_, {});
+  if (response.status == 401) {
+    // For Basic, a browser would open its own login dialog over the console's page.
+    const bool from_page = request_.header("x-requested-with").data() != nullptr;
+    response.challenge = from_page ? R"(Bearer realm="Capstan")" : R"(Basic realm="Capstan", charset="UTF-8")";
+  }
   if (response.is_complete) end_request(response.status);
+  request_ = {.method = request_.method};  // its other views end here
   transport_.send(std::move(response));
 }
 

@@ -10,14 +10,15 @@
 
 namespace capstan::http {
 
-class Client final : public Gateway {
+class Client final : public Gateway, private Transport::Owner {
  public:
-  Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes);
+  // Takes the descriptor over. `on_end` must destroy this object.
+  Client(ClientHost& host, int descriptor, bool tls, uint64_t& buffered_bytes, std::function<void()> on_end);
   ~Client();
 
   // By protected mode.
   bool refused() const { return refusal_.has_value(); }
-  void serve(evhttp_request* request);
+  bool is_in_reserve() const { return connection_ != nullptr && connection_->session.has(kInReserve); }
   void check_timeout() { transport_.check_timeout(); }
 
   size_t take_replies(std::string_view bytes) override;
@@ -28,6 +29,11 @@ class Client final : public Gateway {
   bool is_stalled() const override { return transport_.is_stalled(); }
 
  private:
+  void serve(const Request& request) override;
+  void on_resize() override { count_memory(); }
+  void on_part_sent() override;
+  void on_end() override { std::exchange(on_end_, nullptr)(); }
+
   static void on_proceed(evutil_socket_t, short, void* self);
   void proceed();
   Exchange endpoint_exchange();
@@ -39,7 +45,6 @@ class Client final : public Gateway {
   Json result_of_write(std::string_view reply);
   bool has_room_for_response(size_t bytes) const;
   void count_memory();
-  void ask_for_replies();
   void send_part(bool is_last);
   void finish_exchange();
   void respond(Response response);
@@ -47,6 +52,7 @@ class Client final : public Gateway {
   void reset_session();
 
   ClientHost& host_;
+  std::function<void()> on_end_;
   Transport transport_;
   const EventOwner<event> proceed_event_;
   Connection* connection_ = nullptr;  // nullptr once it is closed

@@ -1,5 +1,5 @@
-// evhttp does not read while a request is unanswered, so it misses a client that leaves. A blocked command would then
-// take an element for nobody.
+// A Transport does not read while a request is unanswered, so it misses a client that leaves. A blocked command would
+// then take an element for nobody.
 #pragma once
 
 #include <functional>

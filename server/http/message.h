@@ -1,21 +1,23 @@
 // HTTP requests and responses as plain values.
 #pragma once
 
+#include <span>
 #include <stdexcept>
 #include <string>
 #include <string_view>
 #include <utility>
-#include <vector>
 
 #include "server/http/response_body.h"
 
 namespace capstan::http {
 
+using HeaderView = std::pair<std::string_view, std::string_view>;
+
 // The views are valid until the response is sent, and the body until an endpoint has taken it.
 struct Request {
   std::string_view method;  // empty: one that no endpoint takes
   std::string_view target;
-  std::vector<std::pair<std::string_view, std::string_view>> headers;
+  std::span<const HeaderView> headers;
   std::string_view body;
 
   // Both are still percent-encoded.
@@ -35,8 +37,9 @@ struct Response {
   int status = 200;
   ResponseBody body;
   const char* content_type = "application/json";
-  Header header;            // besides the usual ones
-  bool is_complete = true;  // otherwise `body` is only the first part
+  Header header;                    // besides the usual ones
+  bool is_complete = true;          // otherwise `body` is only the first part
+  const char* challenge = nullptr;  // WWW-Authenticate
 };
 
 // Thrown for a request that is refused before any of its commands has run. It does not leave this folder.

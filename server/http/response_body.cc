@@ -113,9 +113,8 @@ bool ResponseBody::append_some(const Part& part, std::string& piece) {
   return taken_bytes_ == part.bytes.size();
 }
 
-std::string ResponseBody::take_piece() {
-  std::string piece;
-  if (size_ <= kPieceBytes) piece.reserve(size_);
+void ResponseBody::append_piece(std::string& piece) {
+  if (size_ <= kPieceBytes) piece.reserve(piece.size() + size_);
   while (has_piece() && piece.size() < kPieceBytes) {
     Part& part = parts_[next_part_];
     if (!append_some(part, piece)) continue;
@@ -125,7 +124,6 @@ std::string ResponseBody::take_piece() {
     std::string().swap(part.bytes);
     ++next_part_;
   }
-  return piece;
 }
 
 }  // namespace capstan::http

@@ -24,8 +24,8 @@ class ResponseBody {
   uint64_t size() const { return size_; }
   size_t memory_bytes() const { return memory_bytes_; }
   bool has_piece() const { return next_part_ < parts_.size(); }
-  // Returns the next bytes of the body, and frees the parts that are finished.
-  std::string take_piece();
+  // Appends the next bytes of the body to a short text, and frees the parts that are finished.
+  void append_piece(std::string& piece);
 
  private:
   enum class Encoding : uint8_t { kNone, kEscaped, kBase64, kResult };
