@@ -65,7 +65,7 @@ LIBRARIES = {
     "cluster": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/"},
     "formats": {"absl/", "nlohmann/", "re2/"},
     "server": {"event2/", "absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "lua", "jemalloc/", "re2/",
-               "boost/beast/"},
+               "boost/beast/", "simdjson.h"},
     "tools": {"absl/", "spdlog/", "fmt/", "openssl/", "nlohmann/", "CLI/", "curl/", "pugixml.hpp", "re2/"},
     "simulation": {"absl/", "spdlog/", "fmt/"},
     "redis-tests": {"hiredis/", "event2/"},
@@ -73,7 +73,7 @@ LIBRARIES = {
 }
 TEST_LIBRARIES = {"boost/test/", "boost/mpl/", "hiredis/"}
 SYSTEM = re.compile(r"(sys|netinet|arpa|linux|net|netdb|asm)/|\w+\.h$|[a-z_0-9]+$")
-LIBRARY_HEADERS = ("xxhash.h", "lmdb.h", "event.h", "evhttp.h", "lua", "event2/")
+LIBRARY_HEADERS = ("xxhash.h", "lmdb.h", "event.h", "evhttp.h", "lua", "event2/", "simdjson.h")
 
 # Pure state machines see no thread, clock, randomness, file or socket.
 PURE = {"consensus", "quorum"}

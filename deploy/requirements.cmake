@@ -92,6 +92,7 @@ if(fmt_FOUND)  # spdlog's own configuration stops without it
   require_package(spdlog spdlog libspdlog-dev 1.10)
 endif()
 require_package(nlohmann_json nlohmann-json nlohmann-json3-dev 3.11)
+require_library(SIMDJSON_LIBRARY simdjson libsimdjson-dev)
 require_package(Boost Boost.Beast libboost-dev 1.74)
 
 if(CAPSTAN_TOOLS)

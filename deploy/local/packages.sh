@@ -5,7 +5,7 @@
 # Debian's GCC, CMake and Node.js are too old, so they are in no list.
 server_packages=(binutils libc6-dev ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev
   libfmt-dev libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev
-  liblzf-dev liblz4-dev libre2-dev libboost-dev redis-tools mold)
+  liblzf-dev liblz4-dev libre2-dev libboost-dev libsimdjson-dev redis-tools mold)
 build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev
   python3)
 packaging_packages=(dpkg-dev file)

@@ -15,6 +15,9 @@ using HeaderView = std::pair<std::string_view, std::string_view>;
 
 // The views are valid until the response is sent, and the body until an endpoint has taken it.
 struct Request {
+  // This many bytes can be read behind a body that is not empty, and the first is zero. simdjson reads whole blocks.
+  static constexpr size_t kBodyPadding = 64;
+
   std::string_view method;  // empty: one that no endpoint takes
   std::string_view target;
   std::span<const HeaderView> headers;

@@ -5,17 +5,12 @@
 
 #include <algorithm>
 #include <cmath>
-#include <set>
 
 #include "base/text.h"
+#include "server/http/json_body.h"
 
 namespace capstan::http {
 namespace {
-
-constexpr size_t kMaxJsonDepth = 8;
-constexpr size_t kMaxJsonTokens = 20'000;
-// The parser's error message repeats line breaks and tabs, with eight bytes for each.
-constexpr ptrdiff_t kMaxJsonControlBytes = 500'000;
 
 // curl -d sends the form type, whatever the body is. A body that looks like an envelope must then be a valid one, so
 // that a typing error is not stored as the value.
@@ -30,32 +25,6 @@ bool has_envelope(const Request& request) {
 }
 
 }  // namespace
-
-Json parse_json_object(std::string_view text) {
-  std::array<std::set<std::string>, kMaxJsonDepth + 2> members;  // of the open objects, by depth
-  size_t tokens = 0;
-  const auto check = [&](int signed_depth, Json::parse_event_t event, const Json& parsed) {
-    const auto depth = static_cast<size_t>(signed_depth);
-    if (depth > kMaxJsonDepth) throw Refusal("the JSON body is nested too deeply");
-    if (++tokens > kMaxJsonTokens) throw Refusal(413, "TOO_LARGE", "the JSON body has too many elements");
-    if (event == Json::parse_event_t::object_start) members[depth + 1].clear();
-    if (event == Json::parse_event_t::key && !members[depth].insert(parsed.get<std::string>()).second)
-      throw Refusal(in_quotes(parsed.get<std::string>()) + " is given twice");
-    return true;
-  };
-  // The parser would take a zero byte for the end.
-  if (text.contains('\0')) throw Refusal("the JSON body has a zero byte; send it as UTF-8");
-  if (std::ranges::count_if(text, [](char c) { return c == '\n' || c == '\r' || c == '\t'; }) > kMaxJsonControlBytes)
-    throw Refusal(413, "TOO_LARGE", "the JSON body has too many line breaks and tabs");
-  try {
-    Json body = Json::parse(text, check);
-    if (!body.is_object()) throw Refusal("the body must be a JSON object");
-    return body;
-  } catch (const Json::exception& error) {
-    const std::string_view reason = error.what();
-    throw Refusal("the body is not valid JSON:" + std::string(reason.substr(reason.find(']') + 1, 256)));
-  }
-}
 
 std::string number_text(const Json& number) {
   if (number.is_number_integer()) return number.dump();
@@ -91,7 +60,7 @@ void Parameters::add_members(Json object) {
 
 void Parameters::add_value_body(const Request& request) {
   if (!has_envelope(request)) return add("value", request.body);
-  Json envelope = parse_json_object(request.body);
+  Json envelope = parse_json_body(request);
   if (!envelope["value"].is_string()) {
     throw Refusal("'value' must be a string; to store the body itself, send Content-Type: application/octet-stream");
   }

@@ -9,8 +9,6 @@
 
 namespace capstan::http {
 
-// Bounds the depth and the number of elements, and refuses repeated members.
-Json parse_json_object(std::string_view text);
 // The shortest text of a JSON number, so 60.0 is "60". Throws a Refusal if parsing may have rounded an integer.
 std::string number_text(const Json& number);
 

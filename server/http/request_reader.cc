@@ -68,6 +68,7 @@ class RequestReader::Parser final : public beast::http::basic_parser<true> {
     add_line(value);
   }
   size_t on_body_impl(Text bytes, Failure&) override {
+    reader_.body_.reserve(reader_.body_.size() + bytes.size() + Request::kBodyPadding);
     reader_.body_.append(bytes.data(), bytes.size());
     return bytes.size();
   }

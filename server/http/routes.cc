@@ -6,6 +6,7 @@
 #include "server/http/command_api.h"
 #include "server/http/data_api.h"
 #include "server/http/idempotency.h"
+#include "server/http/json_body.h"
 
 namespace capstan::http {
 namespace {
@@ -81,7 +82,7 @@ Exchange call_endpoint(const Route& route, const Request& request, Session& sess
   if (route.method == "PUT") {
     call.parameters.add_value_body(request);
   } else if (!request.body.empty()) {
-    call.parameters.add_members(parse_json_object(request.body));
+    call.parameters.add_members(parse_json_body(request));
   }
   Exchange exchange = route.endpoint(call);
   call.parameters.finish();

@@ -1,7 +1,7 @@
 # The libraries and embedded files of the HTTP API. Included by server/CMakeLists.txt.
 target_sources(capstan-server-admin PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc)
 target_link_libraries(capstan-server-admin PRIVATE nlohmann_json::nlohmann_json)
-target_link_libraries(${commands_target} PRIVATE nlohmann_json::nlohmann_json Boost::headers)
+target_link_libraries(${commands_target} PRIVATE nlohmann_json::nlohmann_json Boost::headers ${SIMDJSON_LIBRARY})
 target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP PkgConfig::EVTLS PkgConfig::OPENSSL
     absl::strings absl::time)
 
