@@ -227,7 +227,8 @@ Exchange after_claiming_key(const std::shared_ptr<CommandPlan>& plan, Exchange e
       const ErrorClass& error = classify_error(error_text(reply));
       if (error.cause == ErrorClass::Cause::kRequest) return Exchange::answering(preparation_error(reply).response());
       for (size_t i = 0; i < plan->commands.size() && error.is_unavailability(); ++i) {
-        if (plan->commands[i].takes_token() && plan->commands[i].shards().contains(shard)) plan->unsent[i] = reply;
+        if (plan->commands[i].takes_token() && std::ranges::binary_search(plan->commands[i].shards(), shard))
+          plan->unsent[i] = reply;
       }
     }
     return plan->unsent.empty() ? std::move(next) : execution_of(plan);

@@ -25,7 +25,7 @@ class TreeBuilder {
       count_tokens(1);
       const std::string_view name = member.unescaped_key();
       const auto [place, is_new] = object.try_emplace(std::string(name));
-      if (!is_new) throw Refusal(in_quotes(name) + " is given twice");
+      if (!is_new) throw given_twice(name);
       place->second = take(member.value(), depth + 1);
     }
     return result;

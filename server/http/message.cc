@@ -36,4 +36,6 @@ std::string percent_decode(std::string_view text, bool plus_is_space) {
 
 std::string in_quotes(std::string_view text) { return "'" + std::string(text.substr(0, 128)) + "'"; }
 
+Refusal given_twice(std::string_view name) { return Refusal(in_quotes(name) + " is given twice"); }
+
 }  // namespace capstan::http

@@ -60,5 +60,7 @@ struct Refusal : std::runtime_error {
 std::string percent_decode(std::string_view text, bool plus_is_space);
 // A client's text in quotes, shortened for an error message.
 std::string in_quotes(std::string_view text);
+// For a parameter, or a member of an object.
+Refusal given_twice(std::string_view name);
 
 }  // namespace capstan::http

@@ -15,9 +15,10 @@ namespace {
 // curl -d sends the form type, whatever the body is. A body that looks like an envelope must then be a valid one, so
 // that a typing error is not stored as the value.
 bool has_envelope(const Request& request) {
-  const std::string type = lower(request.header("content-type"));
-  if (type.substr(0, type.find_first_of("; ")) == "application/json") return true;
-  if (!type.empty() && !type.starts_with("application/x-www-form-urlencoded")) return false;
+  constexpr std::string_view kFormType = "application/x-www-form-urlencoded";
+  const std::string_view type = request.header("content-type");
+  if (same_word(type.substr(0, type.find_first_of("; ")), "application/json")) return true;
+  if (!type.empty() && !same_word(type.substr(0, kFormType.size()), kFormType)) return false;
   const std::string_view body = request.body;
   if (body.starts_with(std::string_view("\xFF\xFE{\0", 4))) return true;  // UTF-16, as PowerShell writes it
   const size_t first = body.find_first_not_of(" \t\r\n\xEF\xBB\xBF");
@@ -35,7 +36,7 @@ std::string number_text(const Json& number) {
 }
 
 void Parameters::add(const std::string& name, Json value) {
-  if (!values_.emplace(name, std::move(value)).second) throw Refusal(in_quotes(name) + " is given twice");
+  if (!values_.emplace(name, std::move(value)).second) throw given_twice(name);
 }
 
 void Parameters::add_query(std::string_view query) {
@@ -50,11 +51,16 @@ void Parameters::add_query(std::string_view query) {
 
 void Parameters::add_members(Json object) {
   if (!object.is_object()) throw Refusal("a JSON object is required");
-  for (auto& [name, value] : object.get_ref<Json::object_t&>()) {
+  auto& members = object.get_ref<Json::object_t&>();
+  while (!members.empty()) {
+    auto member = members.extract(members.begin());
+    const std::string& name = member.key();
+    const Json& value = member.mapped();
     // A null is an omitted member, except where that would drop a condition.
     if (value.is_null() && name == "if-version") throw Refusal("'if-version' is null; 'none' requires a missing key");
     if (value.is_null() && name == "if") throw Refusal("'if' is null; omit it for a request without conditions");
-    if (!value.is_null()) add(name, std::move(value));
+    if (value.is_null()) continue;
+    if (const auto added = values_.insert(std::move(member)); !added.inserted) throw given_twice(added.node.key());
   }
 }
 
@@ -73,11 +79,11 @@ Json Parameters::take_json(std::string_view name) {
 }
 
 std::optional<std::string> Parameters::take(std::string_view name) {
-  const Json value = take_json(name);
+  Json value = take_json(name);
   if (value.is_null()) return std::nullopt;
   if (value.is_number()) return number_text(value);
   if (!value.is_string()) throw Refusal(in_quotes(name) + " must be a string or a number");
-  return value.get<std::string>();
+  return std::move(value.get_ref<std::string&>());
 }
 
 std::optional<bool> Parameters::take_boolean(std::string_view name) {

@@ -2,7 +2,6 @@
 // that it knows, and finish() refuses the rest. Every function here throws a Refusal for bad input.
 #pragma once
 
-#include <map>
 #include <optional>
 
 #include "server/http/exchange.h"
@@ -35,7 +34,7 @@ class Parameters {
  private:
   std::string take_bytes(std::string_view name, std::string_view encoding_name);
 
-  std::map<std::string, Json, std::less<>> values_;
+  Json::object_t values_;
 };
 
 }  // namespace capstan::http

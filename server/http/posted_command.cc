@@ -91,7 +91,8 @@ PostedCommand::PostedCommand(Json arguments, const Session& session) {
   if (!arguments.is_array() || arguments.empty()) throw Refusal(R"(a command must be an array such as ["GET", "k"])");
   words_.reserve(arguments.size());
   for (Json& argument : arguments) words_.push_back(take_argument(argument));
-  const std::vector<std::string_view> all(words_.begin(), words_.end());
+  arguments.clear();  // much cheaper than its destructor
+  const absl::InlinedVector<std::string_view, 16> all(words_.begin(), words_.end());
   WordViews words = without_level_prefix(all);
   spec_ = &resolve_command(words);
   if (const char* const alternative = stateless_alternative(*spec_, words)) {
@@ -114,10 +115,12 @@ PostedCommand::PostedCommand(Json arguments, const Session& session) {
     for_each_key(*spec_, words, [&](size_t key) { keys_.emplace_back(words[key]); });
   permitted_ = AccessControl::allows(session, *spec_, words);
   const Router& router = session.host.router();
-  for (const std::string& key : keys_) shards_.insert(router.shard_of(key));
+  for (const std::string& key : keys_) shards_.push_back(router.shard_of(key));
   if (spec_->scope == Scope::kEveryShard)
-    for (const ShardId shard : router.table().ids()) shards_.insert(shard);
-  if (shards_.empty()) shards_.insert(0);
+    for (const ShardId shard : router.table().ids()) shards_.push_back(shard);
+  if (shards_.empty()) shards_.push_back(0);
+  std::ranges::sort(shards_);
+  shards_.erase(std::unique(shards_.begin(), shards_.end()), shards_.end());
 }
 
 // Follows check_request_id() of CommandChecks.

@@ -1,6 +1,8 @@
 // One command of POST /command: its arguments, whether HTTP can run it, and the meaning of its reply.
 #pragma once
 
+#include <absl/container/inlined_vector.h>
+
 #include "server/client/session.h"
 #include "server/http/data_api.h"
 
@@ -16,7 +18,8 @@ class PostedCommand {
 
   const Words& keys() const { return keys_; }
   const CommandSpec& spec() const { return *spec_; }
-  const std::set<ShardId>& shards() const { return shards_; }
+  // Sorted, and without repetitions.
+  std::span<const ShardId> shards() const { return shards_; }
   bool only_reads_keys() const;
   bool reads() const { return (spec_->flags & (kReadonly | kScripting)) != 0; }
   bool may_write() const { return (spec_->flags & kWrite) != 0; }
@@ -39,7 +42,7 @@ class PostedCommand {
   Words keys_;
   const CommandSpec* spec_ = nullptr;  // behind any prefix
   bool permitted_ = true;
-  std::set<ShardId> shards_;
+  absl::InlinedVector<ShardId, 4> shards_;
   size_t name_at_ = 0;
   size_t options_at_ = 0;  // of the command's own CONSISTENCY; 0 if it has none
   Consistency own_level_;

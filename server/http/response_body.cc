@@ -45,6 +45,7 @@ void ResponseBody::add(Encoding encoding, std::string bytes) {
   parts_.push_back({encoding, std::move(bytes)});
 }
 
+// Empties the containers, because the library would allocate a stack to destroy each one that has elements.
 void ResponseBody::add_json(Json& value, std::string& text) {
   if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && json::is_utf8(*bytes))
     return add_string(Encoding::kEscaped, std::move(*bytes), text);
@@ -58,6 +59,7 @@ void ResponseBody::add_json(Json& value, std::string& text) {
       if (&item != items->data()) text += ',';
       add_json(item, text);
     }
+    items->clear();
     return void(text += ']');
   }
   if (std::string* const ready = find_json_text(value)) return add_string(Encoding::kNone, std::move(*ready), text);
@@ -79,6 +81,7 @@ void ResponseBody::add_json(Json& value, std::string& text) {
     }
     add_json(member, text += ':');
   }
+  value.clear();
   text += '}';
 }
 
