@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import json
 import re
 import select
 import socket
@@ -132,6 +133,23 @@ def test_bad_requests_change_nothing(context):
         received = exchange(api, head + b"\r\n\r\nPUT /kv/k HTTP/1.1\r\n\r\n")
         assert statuses(received) == [400] and b"application/json" in received, (head, received)
     assert server.call("DBSIZE").value == 0
+
+
+def test_bodies_are_parsed_as_by_python(context):
+    _, api = http_server(context)
+    random = context.random
+    valid = r'{"command": ["ECHO", "a\u00e9\ud83d\ude00\n"], "db": 10e-1, "w": null, "atomic": false}'
+    insertions = ["", "", *'{}[],:"\\ \n01-.eé', "null", "true", "\\u"]
+    for _ in range(400):
+        at = random.randrange(len(valid) + 1)
+        body = valid[:at] + random.choice(insertions) + valid[at + random.randrange(3):]
+        response = api.send("POST /command", body.encode())
+        try:
+            plain = json.dumps(json.loads(body), ensure_ascii=False, allow_nan=False).encode()
+        except ValueError:
+            assert response.status == 400 and "JSON" in response.body["error"], (body, response.body)
+        else:
+            assert response.body == api.send("POST /command", plain).body, body
 
 
 def test_batch(context):

@@ -84,6 +84,10 @@ def test_numbers_as_arguments(context):
     for number, text in ((1.5, "1.5"), (60.0, "60"), (-0.1, "-0.1"), (1e15, "1000000000000000"), (1e-7, "1e-07"),
                          (0.1 + 0.2, "0.30000000000000004")):
         assert result(api, "ECHO", number) == text
+    for digits in ("0.1234567890123456789012345", "0.77052962453302281685", "-12.00000000000000000000001e-3",
+                   "-9223372036854775808", "18446744073709551615"):
+        assert api.expect(200, "POST /command", '{"command": ["ECHO", %s ]}' % digits) == {
+            "result": str(json.loads(digits))}
     commands = [["ZADD", "z", 1.5, "m"], ["EXPIRE", "z", 60.0], ["ZSCORE", "z", "m"]]
     assert [each["result"] for each in post(api, 200, commands=commands, db=1.0)["results"]] == [1, 1, 1.5]
 
