@@ -185,7 +185,8 @@ def test_large_bodies_on_all_workers(context):
 def test_bodies_that_the_parser_could_not_hold(context):
     with small_api(context, **{"http-max-body-size": "64mb"}) as (_, api):
         api.expect(400, "POST /command", '{"db": 1x' + "\n" * 30_000_000 + "}")
-        for body in ('{"command": [%s0]}' % ("0," * 15_000_000), '{"command": ["SET", "k", "%s"]}' % ("v" * 60_000_000)):
+        for body in ('{"command": [%s0]}' % ("0," * 15_000_000),
+                     '{"command": ["SET", "k", "%s"]}' % ("v" * 60_000_000)):
             error = api.expect(413, "POST /command", body)
             assert (error["code"], error["applied"]) == ("TOO_LARGE", False)
 
