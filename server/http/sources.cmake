@@ -1,9 +1,12 @@
 # The libraries and embedded files of the HTTP API. Included by server/CMakeLists.txt.
 target_sources(capstan-server-admin PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/http_assets.cc)
 target_link_libraries(capstan-server-admin PRIVATE nlohmann_json::nlohmann_json)
-target_link_libraries(${commands_target} PRIVATE nlohmann_json::nlohmann_json Boost::headers ${SIMDJSON_LIBRARY})
+target_link_libraries(${commands_target} PRIVATE nlohmann_json::nlohmann_json)
+# Linking Boost::headers would define a macro in all batches, which their precompiled header lacks.
+target_include_directories(${commands_target} SYSTEM PRIVATE
+    $<TARGET_PROPERTY:Boost::headers,INTERFACE_INCLUDE_DIRECTORIES>)
 target_link_libraries(capstan-server PUBLIC PkgConfig::EVHTTP PkgConfig::EVTLS PkgConfig::OPENSSL
-    absl::strings absl::time)
+    absl::strings absl::time PRIVATE ${SIMDJSON_LIBRARY})
 
 # Generates the definition of http/assets.h.
 set(assets "")
