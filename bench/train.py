@@ -3,7 +3,11 @@
 
 CAPSTAN_BIN names the instrumented programs. A server writes its profile when it stops cleanly.
 """
+import argparse
+
 import servers
+from command_costs.rows import IDLE, ROWS
+from command_costs.survey import Survey
 
 KEYS = 20_000
 STRINGS = ("SET <key> <value>", "GET <key>", "INCR n<key>", "SET t<key> <value> EX 100", "GET t<key>; DEL t<key>")
@@ -44,6 +48,18 @@ def train_cluster() -> None:
         member.stop()
 
 
+def train_every_command(setups: list[str], sizes: tuple[str, ...]) -> None:
+    """Runs the rows of `bench commands` without peers."""
+    survey = Survey(argparse.Namespace(setups=setups, sizes=sizes, seed=0, milliseconds=10, check=False, deep=False,
+                                       server=str(servers.CAPSTAN), arguments=[], baseline=None, peers=[]))
+    for result in survey.run([row for row in ROWS if not (row is IDLE or row.deep or row.growth_only)]):
+        if result.problems:
+            raise SystemExit(f"{result.row}: {result.problems[0]}")
+    survey.stop()
+
+
 if __name__ == "__main__":
     train_single_node()
     train_cluster()
+    train_every_command(["node"], ("small", "medium"))
+    train_every_command(["strong", "local", "http"], ("small",))

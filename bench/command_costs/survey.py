@@ -57,6 +57,12 @@ class Survey:
                 print(f"{number + 1} of {len(cases)} cases", file=sys.stderr)
             yield from self._run_case(case)
 
+    def stop(self) -> None:
+        """Shuts the measured build's servers down cleanly."""
+        for sides in self._sides.values():
+            for member in sides.current.group.members:
+                member.stop()
+
     def _applies(self, name: str, case: Case) -> bool:
         row, setup, series = case.row, SETUPS[name], self._series[name, case.row.name]
         if series and (series[-1].cost or 0) * (series[-1].size if row.lengths else 1) > GIVE_UP_US:
