@@ -92,7 +92,7 @@ class PendingKeys {
   void add(const Record& record);
   // The same for a large record, which `encoded` begins with. Each key is joined only when it is needed.
   void add_lazily(const Record& record, const SharedBytes& encoded);
-  // The same for further keys of the last record that was added, as encode_key_effects() has written them.
+  // The same for a shared record: `effects` are its keys, as encode_key_effects() has written them.
   void extend_lazily(const Record& head, std::string_view effects);
   // The keyspace has joined a writer's record, which none of them has seen: what they make of its keys has to be joined
   // anew, by rejoin(), before anything else happens here.
