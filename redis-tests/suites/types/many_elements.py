@@ -64,7 +64,8 @@ def test_intersections_and_differences_with_scores(context):
                     setup.append(("SADD", key, *members) if is_set else ("ZADD", key, *pairs))
 
             def check(expected, name, *options):
-                for reply in at_once_and_in_transaction(server, setup, (name, len(keys), *keys, *options, "WITHSCORES")):
+                command = (name, len(keys), *keys, *options, "WITHSCORES")
+                for reply in at_once_and_in_transaction(server, setup, command):
                     found = list(zip(map(float, reply[1::2]), reply[::2]))
                     assert found == sorted((score, member) for member, score in expected.items()), (name, sources)
 

@@ -44,7 +44,8 @@ constexpr Difference kData[] = {
     {"`SET` with a comparison and `NX` or `XX`, as in `SET … IFEQ x NX`",
      "It is accepted if the comparison comes first.", "It is a syntax error.", "A `SET` has one condition."},
     {"The order of a hash's fields", "Up to 512 short fields keep the order of their insertion.",
-     "Up to 128 short fields keep that order.",
+     "Up to 128 short fields keep that order. A field that is set again before its removal has committed may keep its "
+     "old place.",
      "A small hash is stored as one row, and a larger row would be slow to rewrite at each change. Neither server "
      "promises an order."},
     {"The digits of a score, and of a Lua number that is passed as an argument",
