@@ -73,6 +73,8 @@ class TreeBuilder {
 Refusal invalid_json(simdjson::error_code error, const std::string& place = {}) {
   // The names of these would blame a type, or the caller.
   const bool is_syntax = error == simdjson::TAPE_ERROR || error == simdjson::INCORRECT_TYPE;
+  if (error == simdjson::INCOMPLETE_ARRAY_OR_OBJECT)
+    return Refusal("the body is not valid JSON: it does not end with the brace that closes its object");
   return Refusal("the body is not valid JSON" + place + ": " +
                  (is_syntax ? "a value, comma, colon or bracket is wrong or missing" : simdjson::error_message(error)));
 }
@@ -84,7 +86,8 @@ Json parse_json_body(const Request& request) {
   const std::string_view text = request.body.substr(request.body.starts_with(kByteOrderMark) ? 3 : 0);
   if (text.contains('\0')) throw Refusal("the JSON body has a zero byte; send it as UTF-8");
   const size_t first = text.find_first_not_of(kJsonSpaces);
-  if (first == std::string_view::npos || text[first] != '{') throw Refusal("the body must be a JSON object");
+  if (first == std::string_view::npos || text[first] != '{')
+    throw Refusal("the body must be a JSON object, and begin with its brace");
 
   ondemand::parser parser;
   ondemand::document document;

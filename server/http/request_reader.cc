@@ -31,14 +31,24 @@ bool has_clear_length(const Request& request) {
   return true;
 }
 
-Refusal bad_head() {
-  return Refusal("the request is malformed, or its URL and headers exceed " +
-                 std::to_string(RequestReader::kMaxHeadBytes) + " bytes");
+// The parser would wait for a CR LF that never comes.
+bool has_bare_line_feed(std::string_view lines) {
+  for (size_t at = lines.find('\n'); at != std::string_view::npos; at = lines.find('\n', at + 1)) {
+    if (at == 0 || lines[at - 1] != '\r') return true;
+  }
+  return false;
 }
 
-Refusal bad_body(uint64_t max_bytes) {
-  return {413, "TOO_LARGE",
-          "the body has a malformed chunk or exceeds " + std::to_string(max_bytes) + " bytes (http-max-body-size)"};
+Refusal malformed(std::string_view part) {
+  return Refusal(std::string(part) + " is malformed; end each line with CR LF, and write a space in a URL as %20");
+}
+
+Refusal head_too_long() {
+  return Refusal("the URL and headers exceed " + std::to_string(RequestReader::kMaxHeadBytes) + " bytes");
+}
+
+Refusal body_too_long(uint64_t max_bytes) {
+  return {413, "TOO_LARGE", "the body exceeds " + std::to_string(max_bytes) + " bytes (http-max-body-size)"};
 }
 
 }  // namespace
@@ -97,26 +107,32 @@ uint64_t RequestReader::missing_body_bytes() const {
 }
 
 size_t RequestReader::read(std::string_view input, uint64_t max_body_bytes) {
+  using beast::http::error;
+  size_t taken = 0;
   if (!parser_) {
+    taken = input.find_first_not_of("\r\n");  // some clients send an empty line behind a body
+    if (taken == std::string_view::npos) return input.size();
     parser_ = std::make_unique<Parser>(*this);
     max_body_bytes_ = max_body_bytes;
   }
-  size_t taken = 0;
   while (taken < input.size() && !parser_->is_done()) {
     const bool is_in_head = !parser_->is_header_done();
     beast::error_code failure;
     const size_t bytes = parser_->put(boost::asio::const_buffer(input.data() + taken, input.size() - taken), failure);
     taken += bytes;
-    const bool needs_more = failure && failure == beast::http::error::need_more;
+    const bool needs_more = failure && failure == error::need_more;
+    const std::string_view waiting = needs_more ? input.substr(taken) : std::string_view();
     if (is_in_head) {
       head_bytes_ += bytes;
-      if (needs_more ? head_bytes_ + (input.size() - taken) >= kMaxHeadBytes : failure || head_bytes_ > kMaxHeadBytes)
-        throw bad_head();
-      if (parser_->is_header_done()) finish_head();
+      if (failure == error::header_limit || head_bytes_ + waiting.size() + (needs_more ? 1 : 0) > kMaxHeadBytes)
+        throw head_too_long();
     } else {
       awaits_continue_ = false;
-      if (failure && !needs_more) throw bad_body(max_body_bytes_);
     }
+    if (failure == error::body_limit) throw body_too_long(max_body_bytes_);
+    if (needs_more ? has_bare_line_feed(waiting) : static_cast<bool>(failure))
+      throw malformed(is_in_head ? "the request line or a header" : "a chunk of the body");
+    if (is_in_head && parser_->is_header_done()) finish_head();
     if (needs_more) break;
   }
   return taken;
@@ -139,8 +155,8 @@ void RequestReader::finish_head() {
   if (parser_->is_done()) return;
   const std::string_view expectation = is_http_1_0_ ? std::string_view() : request().header("expect");
   awaits_continue_ = !expectation.empty();
-  if (awaits_continue_ && !same_word(expectation, "100-continue")) throw bad_head();
-  if (missing_body_bytes() > max_body_bytes_) throw bad_body(max_body_bytes_);
+  if (awaits_continue_ && !same_word(expectation, "100-continue")) throw Refusal("Expect must be 100-continue");
+  if (missing_body_bytes() > max_body_bytes_) throw body_too_long(max_body_bytes_);
 }
 
 void RequestReader::reset() {

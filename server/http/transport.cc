@@ -231,6 +231,7 @@ void Transport::write() {
   if (state_ == State::kClosing) return;
   if (bytes > 0) {
     sent_bytes_ += static_cast<size_t>(bytes);
+    sent_response_bytes_ += static_cast<size_t>(bytes);
     host_.figures()["total_net_output_bytes"] += static_cast<uint64_t>(bytes);
     last_output_ms_ = host_.turn().monotonic_now_ms();
     if (response_bytes_ != 0) shares_.replies.note_transfer(id_, static_cast<size_t>(bytes));
@@ -246,16 +247,19 @@ void Transport::write() {
   count_response();
 }
 
-// Closing with unread input resets the connection, and a client that is still sending would never see the error. So the
-// input behind an unreadable request is discarded until the client closes or the time is up.
+// Closing with unread input resets the connection, and the client may then lose the response. So if more input has
+// come, or may come before a long response has arrived, it is discarded until the client closes or the time is up.
 void Transport::finish_response() {
   body_ = {};
-  if ((framing_.closes || last_request_) && !is_unreadable_) return close_soon();
-  if (is_unreadable_) {
+  const bool is_last = framing_.closes || last_request_;
+  const bool is_long = std::exchange(sent_response_bytes_, 0) > kSmallRequestBytes;
+  if (is_last && !is_unreadable_ && !is_long && input_.empty() && wants_reads_) return close_soon();
+  if (is_last) {
     channel_.notify_close();
     shutdown(descriptor(), SHUT_WR);
+    input_ = {};
   }
-  state_ = is_unreadable_ ? State::kDiscarding : State::kReading;
+  state_ = is_last ? State::kDiscarding : State::kReading;
   has_next_request_ = !input_.empty();
   want_reads(true);
 }

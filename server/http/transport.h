@@ -63,7 +63,7 @@ class Transport {
     kReading,
     kServing,
     kResponding,
-    kDiscarding,  // the input behind a request that could not be read
+    kDiscarding,  // the input behind the last request
     kClosing,
   };
 
@@ -120,6 +120,7 @@ class Transport {
   size_t sent_bytes_ = 0;  // of output_
   ResponseBody body_;      // the pieces behind output_
   size_t response_bytes_ = 0;
+  size_t sent_response_bytes_ = 0;
   int64_t last_output_ms_ = 0;
   bool expects_part_ = false;
   bool is_sending_part_ = false;  // one that is not the last

@@ -91,12 +91,42 @@ def test_unclear_requests_end_the_connection(context):
                             (put + b"Content-Length : 0\r\n\r\n", 400), (put + b"Content-Length: 0, 0\r\n\r\n", 400),
                             (put + b"Content-Length: 0\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 400),
                             (put + b"Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", 400),
-                            (CHUNKED + b"1\r\nvv\r\n0\r\n\r\n", 413), (CHUNKED + b"f" * 16 + b"\r\n", 413),
+                            (CHUNKED + b"1\r\nvv\r\n0\r\n\r\n", 400), (CHUNKED + b"f" * 16 + b"\r\n", 413),
                             (b"OPTIONS /kv/k HTTP/1.1\r\n\r\n", 405)):
         with api.connect() as client, client.makefile("rb") as stream:
             client.sendall(request + put + b"\r\n")
             assert (read_response(stream)[0], stream.read()) == (status, b""), request
     assert server.call("DBSIZE").value == 0
+
+
+def test_a_request_typed_by_hand_is_answered_at_once(context):
+    _, api = http_server(context)
+    for request in (b"GET /health HTTP/1.1\n", b"GET /health HTTP/1.1\r\nHost: x\r\n\n", b"GET /a b HTTP/1.1\r\n\r\n",
+                    CHUNKED + b"1\nv\n0\n\n", CHUNKED + b"1\r\nv\r\n0\r\n\n", CHUNKED + b"zz\r\n"):
+        with api.connect() as client, client.makefile("rb") as stream:
+            client.sendall(request)
+            status, _, error = read_response(stream)
+            assert status == 400 and "CR LF" in str(error), (request, error)
+
+
+def test_empty_lines_before_a_request_are_ignored(context):
+    server, api = http_server(context, ONE_WORKER)
+    data = b"\r\nPUT /kv/k HTTP/1.1\r\nContent-Length: 1\r\n\r\nv\r\n\r\nGET /kv/k HTTP/1.1\r\n\r\n"
+    for piece in (1, len(data)):
+        with api.connect() as client, client.makefile("rb") as stream:
+            send_in_pieces(server, client, data, lambda: piece)
+            assert [read_response(stream)[2]["value"] for _ in range(2)] == ["v", "v"]
+
+
+def test_input_behind_the_last_request_does_not_cut_its_response(context):
+    server, api = http_server(context)
+    value = context.random.randbytes(2 << 20).hex()
+    server.call("SET", "k", value)
+    with api.connect() as client, client.makefile("rb") as stream:
+        client.sendall(b"GET /kv/k HTTP/1.1\r\nConnection: close\r\n\r\n")
+        stream.peek(1)
+        client.sendall(b"GET /health HTTP/1.1\r\n\r\n")
+        assert (read_response(stream)[2]["value"] == value, stream.read()) == (True, b"")
 
 
 def test_http_1_0_stays_open_only_on_request(context):
