@@ -6,6 +6,8 @@
 #include <numeric>
 #include <tuple>
 
+#include "cluster/map/replica_placement.h"
+
 namespace capstan::cluster {
 namespace {
 
@@ -69,7 +71,7 @@ class Spreader {
 
   void add_member(const Node& node, const PlacementPolicy& policy);
   NodeList numbers_of(const std::vector<std::string>& names) const;
-  std::tuple<size_t, size_t, bool> crowding(const Placed& placed, size_t node, size_t without) const;
+  std::tuple<bool, size_t, size_t, bool> crowding(const Placed& placed, size_t node, size_t without) const;
   void add_replica(Placed& placed, size_t node);
   void remove_replica(Placed& placed, size_t node);
   std::optional<size_t> best_addition(const Placed& placed, size_t group, size_t without) const;
@@ -79,6 +81,7 @@ class Spreader {
   void spread_leaders();
 
   std::vector<Member> members_;
+  size_t leading_ = SIZE_MAX;  // the node that the policy names as the leader of all shards
   std::map<std::string_view, size_t> numbers_;
   std::vector<size_t> wanted_;  // replicas of each shard, by group
   std::vector<Placed> shards_;
@@ -88,8 +91,15 @@ class Spreader {
 };
 
 Spreader::Spreader(ClusterMap& map, const PlacementPolicy& policy) {
+  std::vector<Node> staying;
   for (const MapNode& node : map.nodes) {
-    if (!node.leaving) add_member(node, policy);
+    if (node.leaving) continue;
+    add_member(node, policy);
+    staying.push_back(node);
+  }
+  if (const Node* const leading = leading_node(staying, policy)) {
+    leading_ = numbers_.at(leading->name);
+    members_[leading_].closeness = 1;
   }
   replicas_.resize(members_.size());
   held_.resize(members_.size());
@@ -140,12 +150,12 @@ NodeList Spreader::numbers_of(const std::vector<std::string>& names) const {
   return nodes;
 }
 
-// How badly the node suits the shard's replicas other than `without`: how many are in its data centre and in its rack,
-// and whether there would be no voter.
-std::tuple<size_t, size_t, bool> Spreader::crowding(const Placed& placed, size_t node, size_t without) const {
+// How badly the node suits the shard's replicas other than `without`: whether the shard can do without it, how many are
+// in its data centre and in its rack, and whether there would be no voter.
+std::tuple<bool, size_t, size_t, bool> Spreader::crowding(const Placed& placed, size_t node, size_t without) const {
   const Member& member = members_[node];
-  std::tuple<size_t, size_t, bool> found{0, 0, !member.votes};
-  auto& [in_data_centre, in_rack, lacks_voter] = found;
+  std::tuple<bool, size_t, size_t, bool> found{node != leading_, 0, 0, !member.votes};
+  auto& [is_optional, in_data_centre, in_rack, lacks_voter] = found;
   for (const size_t other : placed.nodes) {
     if (other == without) continue;
     in_data_centre += members_[other].data_centre == member.data_centre;

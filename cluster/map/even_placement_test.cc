@@ -178,6 +178,32 @@ BOOST_AUTO_TEST_CASE(the_policy_decides_on_data_centres_voters_and_leaders) {
   BOOST_TEST(!set_settings(cluster.map, {{"replicas", "east 2"}}, is_any_node).ok());
 }
 
+BOOST_AUTO_TEST_CASE(a_named_node_leads_all_shards) {
+  for (const size_t shards : {1, 2, 9}) {
+    GrowingCluster cluster({"a", "a", "b", "b", "c", "c"});
+    cluster.split_to(shards);
+    const auto check = [&cluster](const std::string& leader) {
+      for (const auto& [id, shard] : cluster.map.shards) {
+        BOOST_TEST(shard.target[0].node == leader);
+        BOOST_TEST((cluster.zones_of(id) == std::multiset<std::string>{"a", "b", "c"}));
+      }
+    };
+    for (const char* const leader : {"n4", "n3", "n6"}) {
+      cluster.set({{"leader-zone", leader}});
+      check(leader);
+    }
+    cluster.split_to(shards + 3);
+    check("n6");
+    const auto is_refused = [&cluster](const std::map<std::string, std::string>& settings) {
+      ClusterMap copy = cluster.map;
+      return !set_settings(copy, settings, is_any_node).ok();
+    };
+    BOOST_TEST(is_refused({{"leader-zone", "n9"}}));
+    BOOST_TEST(is_refused({{"voter-dcs", "a b"}}));
+    BOOST_TEST(is_refused({{"replicas", "a 2 b 1"}}));
+  }
+}
+
 BOOST_AUTO_TEST_CASE(a_pinned_shard_stays_until_a_rebalance) {
   GrowingCluster cluster(std::vector<std::string>(6));
   cluster.split_to(2);

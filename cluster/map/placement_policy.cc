@@ -36,7 +36,8 @@ Result<> set_replica_counts(PlacementPolicy& policy, const std::vector<std::stri
 
 Result<> PlacementPolicy::set(std::string_view name, std::string_view value) {
   if (name == kLeaderZoneSetting) {
-    if (!value.empty() && !is_zone(value)) return bad_word(value, "is not a zone such as dc1 or dc1/rack2");
+    if (!value.empty() && !is_zone(value))
+      return bad_word(value, "is not a zone such as dc1 or dc1/rack2, or the name of a node");
     leader_zone = value;
     return {};
   }

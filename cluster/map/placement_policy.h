@@ -19,7 +19,7 @@ struct PlacementPolicy {
   uint32_t replicas = 0;                                     // of each shard, in all data centres together
   std::map<std::string, uint32_t> replicas_per_data_centre;  // empty: spread evenly
   std::set<std::string, std::less<>> voter_data_centres;     // empty: all
-  std::string leader_zone;                                   // a data centre or a rack; empty: any
+  std::string leader_zone;                                   // a data centre, a rack or a node; empty: any
 
   static bool has_setting(std::string_view name) {
     return name == kReplicasSetting || name == kVoterDataCentresSetting || name == kLeaderZoneSetting;

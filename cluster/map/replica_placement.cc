@@ -60,6 +60,12 @@ Result<std::map<ShardId, ReplicaSet>> place_replicas(const std::vector<Node>& no
   return placed;
 }
 
+const Node* leading_node(const std::vector<Node>& nodes, const PlacementPolicy& policy) {
+  const auto is_in_leader_zone = [&](const Node& node) { return is_in_zone(node, policy.leader_zone); };
+  const auto named = std::ranges::find(nodes, policy.leader_zone, &Node::name);
+  return named == nodes.end() || std::ranges::any_of(nodes, is_in_leader_zone) ? nullptr : &*named;
+}
+
 Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& policy) {
   auto data_centres = policy.voter_data_centres;
   for (const auto& share : policy.replicas_per_data_centre) data_centres.insert(share.first);
@@ -67,11 +73,14 @@ Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& poli
     if (std::none_of(nodes.begin(), nodes.end(), [&](const Node& node) { return is_in_zone(node, name); }))
       return Error{ErrorCode::kInvalid, "no node is in data centre " + name};
   }
+  const Node* const leading = leading_node(nodes, policy);
   const auto may_lead = [&](const Node& node) {
-    return is_in_zone(node, policy.leader_zone) && may_vote(node, policy);
+    const auto& shares = policy.replicas_per_data_centre;
+    const bool is_named = &node == leading && (shares.empty() || shares.contains(std::string(node.data_centre())));
+    return (is_named || is_in_zone(node, policy.leader_zone)) && may_vote(node, policy);
   };
   if (policy.leader_zone.empty() || std::any_of(nodes.begin(), nodes.end(), may_lead)) return {};
-  return Error{ErrorCode::kInvalid, "no voter is in leader-zone " + policy.leader_zone};
+  return Error{ErrorCode::kInvalid, "no voter is in leader-zone " + policy.leader_zone + ", or has that name"};
 }
 
 std::vector<unsigned> nearest_first(const Nodes& nodes, const std::vector<std::string>& names) {

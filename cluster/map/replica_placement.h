@@ -20,6 +20,8 @@ namespace capstan::cluster {
 // no voter.
 Result<std::map<ShardId, ReplicaSet>> place_replicas(const std::vector<Node>& nodes, const PlacementPolicy& policy,
                                                      const ShardLayout& layout);
+// The node that the policy's leader zone names, or nullptr. A zone of the same name takes precedence.
+const Node* leading_node(const std::vector<Node>& nodes, const PlacementPolicy& policy);
 // Fails if the policy names a zone without nodes, or wants leaders where there are no voters.
 Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& policy);
 

@@ -39,8 +39,10 @@ std::vector<Node> staying_nodes(const ClusterMap& map) {
 Result<> update_targets(ClusterMap& map, Spreading spreading = Spreading::kEven) {
   const Result<PlacementPolicy> policy = policy_of(map);
   if (!policy) return policy.error();
-  if (!map.layout.is_initial()) return spread_replicas(map, *policy, spreading);
-  const auto placed = place_replicas(staying_nodes(map), *policy, map.layout);
+  const std::vector<Node> nodes = staying_nodes(map);
+  if (!map.layout.is_initial() || leading_node(nodes, *policy) != nullptr)
+    return spread_replicas(map, *policy, spreading);
+  const auto placed = place_replicas(nodes, *policy, map.layout);
   if (!placed) return placed.error();
   const auto stays = [&map](const PlacedReplica& replica) {
     const MapNode* const node = map.find(replica.node);
