@@ -116,8 +116,8 @@ bool covers_everything(const TransactionStatistics& sum) {
   const TransactionWorkload::Coverage& clients = sum.clients;
   return sum.faults.size() == size_t{2} * FaultPlan::kPhases * FaultPlan::kFaults &&
          std::min({clients.committed, clients.unknown, clients.refused, clients.watch_passed, clients.watch_failed,
-                   clients.retried, clients.repeated, clients.session_reads, clients.weak_writes, sum.batches,
-                   sum.restored_branches, sum.concurrent_weak_writes}) > 0;
+                   clients.retried, clients.repeated, clients.session_reads, clients.weak_writes, clients.scripts,
+                   sum.batches, sum.restored_branches, sum.concurrent_weak_writes}) > 0;
 }
 
 // Requires that one of the first seeds reports a violation, and that it reports none without the mutant.

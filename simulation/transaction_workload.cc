@@ -7,6 +7,27 @@
 #include "simulation/simulation_checks.h"
 
 namespace capstan {
+namespace {
+
+// A script that runs the commands, and returns an array of their replies. It declares each command's first key.
+CommandWords as_script(const std::vector<CommandWords>& commands) {
+  CommandWords words{"eval",
+                     "local replies, at = {}, 1 "
+                     "while at <= #ARGV do "
+                     "  replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, at + ARGV[at])) "
+                     "  at = at + ARGV[at] + 1 "
+                     "end "
+                     "return replies",
+                     std::to_string(commands.size())};
+  for (const CommandWords& command : commands) words.push_back(command[1]);
+  for (const CommandWords& command : commands) {
+    words.push_back(std::to_string(command.size()));
+    words.insert(words.end(), command.begin(), command.end());
+  }
+  return words;
+}
+
+}  // namespace
 
 TransactionWorkload::TransactionWorkload(uint64_t seed, SimulatedCluster& cluster, std::span<const ShardKeys> ranges,
                                          Coverage& coverage)
@@ -91,8 +112,22 @@ void TransactionWorkload::begin(Client& client) {
       transact(client, {.commands = {log_command(), {"sismember", note[1], note[2]}}});
     });
   }
+  if (random_.chance(0.3)) return run_script(client);
   transact(client, {.commands = random_commands()}, [this, &client](const ObservedTransaction& transaction) {
     if (random_.chance(0.3)) read_own_append(client, transaction);
+  });
+}
+
+// Scripts on the same accounts share their commits, so the appends show whether each took effect once.
+void TransactionWorkload::run_script(Client& client) {
+  const auto [from, to] = two_keys(transaction_keys::kAccount);
+  const SimulatedRequest request{.commands = {{"decrby", from, "1"}, log_command(), {"incrby", to, "1"}}};
+  SimulatedRequest script{.commands = {as_script(request.commands)}};
+  script.consistency.timeout_ms = 1000;
+  history_.push_back({request.commands, ++events_});
+  send(client, script, [this, &client, request, index = history_.size() - 1](SimulatedReply reply) {
+    if (reply.bytes.starts_with('*')) reply.bytes.erase(0, reply.bytes.find('\n') + 1);
+    coverage_.scripts += note_reply(client, request, history_[index], reply);
   });
 }
 

@@ -19,7 +19,7 @@ class TransactionWorkload {
     uint64_t watch_passed = 0, watch_failed = 0;
     // Requests with an ID that were sent again after UNCERTAIN, and after their result.
     uint64_t retried = 0, repeated = 0;
-    uint64_t session_reads = 0, weak_writes = 0;
+    uint64_t session_reads = 0, weak_writes = 0, scripts = 0;
     bool operator==(const Coverage&) const = default;
   };
 
@@ -68,6 +68,7 @@ class TransactionWorkload {
 
   // --- sequences of requests
   void begin(Client& client);
+  void run_script(Client& client);
   void transfer_with_watch(Client& client, const std::vector<std::string>& accounts);
   void read_own_append(Client& client, const ObservedTransaction& transaction);
   void write_weakly(Client& client, const CommandWords& command, const std::function<void()>& then);

@@ -39,7 +39,7 @@ Result<> PausingScript::run(Call& call, const ScriptShard& shard, absl::Function
                                        .claim = &host_.script_claim()},
                                       evaluate);
   host_.function_calls().take_from(own_->function_calls());
-  if (progress_ && progress_->killed) return script_killed_error();
+  if (was_killed()) return script_killed_error();
   if (exceeded == Exceeded::kTime) return script_time_error(limit_ms_);
   if (exceeded == Exceeded::kMemory) return script_memory_error();
   if (exceeded == Exceeded::kRequestLimit) return own_->refusal();
@@ -74,7 +74,7 @@ bool PausingScript::while_paused(absl::FunctionRef<bool()> wait) {
   const int64_t deadline_ms = started_ms_ + std::min(limit_ms_ + paused_ms_, kWallTimeFactor * limit_ms_);
   own_->interpreter().sandbox().continue_until(now_ms + kPausingSliceMs, deadline_ms,
                                                thread_allocated_bytes() - allocated_before);
-  return goes_on && !(progress_ && progress_->killed);
+  return goes_on && !was_killed();
 }
 
 }  // namespace capstan

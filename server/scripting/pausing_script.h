@@ -45,6 +45,7 @@ class PausingScript final : private scripting::Pauser {
   Result<> run(Call& call, const ScriptShard& shard, absl::FunctionRef<void()> evaluate);
   // Call it around everything that pauses the fiber. Returns what `wait` returns, or false if the script was killed.
   bool while_paused(absl::FunctionRef<bool()> wait);
+  bool was_killed() const { return progress_ && progress_->killed; }
 
  private:
   bool pause() override;

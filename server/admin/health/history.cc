@@ -53,18 +53,21 @@ void History::update(Node& node, const NodeReport& report, int64_t monotonic_now
   if (previous_s == 0 || previous_s == time_s) return;
   const Totals before = std::exchange(totals_, read_totals(node, monotonic_now_ms));
   totals_.order_wait_ns = report.figures["pipeline_order_wait_seconds"];
+  totals_.script_round_trips = report.figures["transaction_script_round_trips"];
   Buckets durations;
   std::ranges::transform(totals_.durations, before.durations, durations.begin(), std::minus());
   const auto elapsed_ms = static_cast<uint64_t>(std::max<int64_t>(monotonic_now_ms - before.monotonic_ms, 1));
-  // CONFIG RESETSTAT may have cleared the counter.
-  const uint64_t order_wait_ns =
-      totals_.order_wait_ns - (totals_.order_wait_ns >= before.order_wait_ns ? before.order_wait_ns : 0);
+  // CONFIG RESETSTAT may have cleared these counters.
+  const auto growth = [&](uint64_t Totals::*counter) {
+    return totals_.*counter - (totals_.*counter >= before.*counter ? before.*counter : 0);
+  };
   // The clock may have been set back.
   std::erase_if(samples_,
                 [=](const Sample& old) { return old.time_s >= time_s || old.time_s <= time_s - kKeptSeconds; });
   samples_.push_back({time_s, ((totals_.operations - before.operations) * 1000 + elapsed_ms / 2) / elapsed_ms,
                       quantile_us(durations, 0.5), quantile_us(durations, 0.99), report.figures["used_memory"],
-                      stored_bytes(report), report.disk.free_bytes, order_wait_ns / 1000 / elapsed_ms});
+                      stored_bytes(report), report.disk.free_bytes, growth(&Totals::order_wait_ns) / 1000 / elapsed_ms,
+                      growth(&Totals::script_round_trips) * 1000 / elapsed_ms});
 }
 
 Rows History::rows(int64_t seconds) const {
@@ -79,7 +82,8 @@ Rows History::rows(int64_t seconds) const {
         .set("memory-bytes", sample.memory_bytes)
         .set("disk-bytes", sample.disk_bytes)
         .set("disk-free-bytes", sample.disk_free_bytes)
-        .set("order-wait-ms-per-second", sample.order_wait_ms_per_second);
+        .set("order-wait-ms-per-second", sample.order_wait_ms_per_second)
+        .set("script-round-trips-per-second", sample.script_round_trips_per_second);
   }
   return rows;
 }

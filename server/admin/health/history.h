@@ -31,6 +31,7 @@ class History {
     uint64_t operations = 0;
     Buckets durations{};
     uint64_t order_wait_ns = 0;
+    uint64_t script_round_trips = 0;
   };
   struct Sample {
     int64_t time_s = 0;
@@ -41,6 +42,7 @@ class History {
     uint64_t disk_bytes = 0;
     uint64_t disk_free_bytes = 0;
     uint64_t order_wait_ms_per_second = 0;  // of all connections together
+    uint64_t script_round_trips_per_second = 0;
   };
 
   static Totals read_totals(Node& node, int64_t monotonic_now_ms);

@@ -29,11 +29,12 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
   uint32_t flags = 0;
   for (const auto& request : requests) {
     request->result = {};
+    request->is_left_out = request->was_killed = false;
     flags |= request->task->flags();
   }
   host_.deny_oom((flags & kDenyOom) != 0);
   if (!header_.is_batch) return run_alone(*requests[0]);
-  // The scripts of runs lock their declared keys in one round.
+  // The scripts of a batch lock their declared keys in one round.
   for (const auto& request : requests) {
     if (!request->has_scripts) break;
     request->task->for_each_command([this](const CommandSpec& spec, Database database, Router::Words words) {
@@ -48,12 +49,12 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
   for (const auto& request : requests) {
     if (has_ids) claim_ids(*request->task, planner_);
   }
-  const bool started = std::ranges::all_of(requests, [this](const auto& each) { return start_commands(*each->task); });
+  const bool started = std::ranges::all_of(requests, [this](const auto& each) { return start_request(*each); });
   reads_.start();
   if (!scripts_.finish() || !started || !planner_.flush(!has_ids)) return false;
   bool all_fit = reads_.split_replies();
   if (has_ids && all_fit && !remember_ids(requests)) return false;
-  for (const auto& request : requests) all_fit &= take_replies(*request);
+  for (const auto& request : requests) all_fit &= request->is_left_out || take_replies(*request);
   if (all_fit || !header_.is_run) return true;
   host_.return_run();
   return false;
@@ -173,6 +174,15 @@ std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
       digests, watched, [](const std::string& reply, const WatchedKey& key) { return digest_in(reply) == key.digest; });
 }
 
+bool RequestProgram::start_request(SpanningRequest& request) {
+  if (request.has_scripts && !header_.is_run) {
+    request.is_left_out = !host_.begin_request(request);
+    if (request.is_left_out) return true;
+    started_ = &request;
+  }
+  return start_commands(*request.task);
+}
+
 bool RequestProgram::start_commands(const Task& task) {
   bool running = true;
   size_t index = 0;
@@ -192,7 +202,7 @@ bool RequestProgram::start_commands(const Task& task) {
     if (header_.is_run) {
       running = start_in_run(task, command, reply);
     } else if (spec.is(kInvokesScript)) {
-      planner_.lock_keys(command);
+      if (!header_.is_batch) planner_.lock_keys(command);
       running = planner_.flush() && run_script(task, command, reply);
     } else {
       running = may_run(spec) && planner_.start(command, reply);
@@ -225,10 +235,12 @@ bool RequestProgram::start_in_run(const Task& task, const PlannedCommand& comman
 
 // After a write, a transaction can only show a provisional version. So a script that was converted to a transaction
 // is aborted here and runs without locks, which gives the real version. It is converted again if it needs two shards.
+// In a batch of scripts the write may be another request's, so the request is tried again alone.
 bool RequestProgram::may_run(const CommandSpec& spec) {
   has_written_ |= (spec.flags & kWrite) != 0;
-  if (converted_ == nullptr || !has_written_ || !spec.is(kShowsVersion)) return true;
-  converted_->leaves_transaction = true;
+  if ((converted_ == nullptr && started_ == nullptr) || !has_written_ || !spec.is(kShowsVersion)) return true;
+  if (converted_ != nullptr) converted_->leaves_transaction = true;
+  if (started_ != nullptr) started_->may_batch = false;
   host_.retry();
   return false;
 }
@@ -287,6 +299,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   const RunningCommandScope running(*call.spec);
   const Result<> ran = script.run(call, {home_.id(), run_command, {.in_transaction = true}, pause},
                                   [&] { home_.commands().run_nested(call); });
+  if (started_ != nullptr) started_->was_killed = script.was_killed();
   if (!ran) host_.fail(ran.error().message);
   reply = out.view();
   collect_events(command.position);

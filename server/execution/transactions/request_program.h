@@ -23,9 +23,11 @@ class ProgramHost : public CallRounds, public PausingHost {
  public:
   // The home branch, for evaluating without a round. It is open until the fiber pauses.
   virtual OpenBranch* enter_home() = 0;
+  // Call it before each request of a batch of scripts. Returns false if the batch has no time left for that request.
+  virtual bool begin_request(SpanningRequest& request) = 0;
   // Aborts the transaction for another attempt.
   virtual void retry() = 0;
-  // Aborts the attempt of a run whose requests have to go one by one. Does nothing once it may have committed.
+  // Aborts a run or batch whose requests have to go one by one. Does nothing once it may have committed.
   void return_run() { fail({}); }
   // See Coordinator::add_events().
   virtual void add_events(uint32_t position, std::string events) = 0;
@@ -53,6 +55,7 @@ class RequestProgram {
   std::optional<bool> is_new(SpanningRequest& request, const RequestIdentity& identity);
   std::vector<Coordinator::Ticket> claim_id(const SpanningRequest& request, const RequestIdentity& identity);
   std::optional<bool> watched_keys_unchanged(const Task& task);
+  bool start_request(SpanningRequest& request);
   bool start_commands(const Task& task);
   bool start_in_run(const Task& task, const PlannedCommand& command, std::string& reply);
   bool may_run(const CommandSpec& spec);
@@ -74,6 +77,7 @@ class RequestProgram {
   bool groups_scripts_ = false;
   std::deque<std::string> replies_;       // of the commands that were started, in order
   SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
+  SpanningRequest* started_ = nullptr;    // the latest request of a batch of scripts
   bool has_written_ = false;
   bool may_have_effect_ = false;  // a command that writes or publishes was not refused
   std::string refusal_;

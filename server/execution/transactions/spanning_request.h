@@ -65,6 +65,8 @@ struct SpanningRequest {
   // that the transaction can be evaluated again under its locks.
   unsigned torn_reads = 0;
   // Of the last attempt.
+  bool is_left_out = false;  // its batch had taken too long to start it
+  bool was_killed = false;   // by SCRIPT KILL or FUNCTION KILL
   Remembered result;
 };
 

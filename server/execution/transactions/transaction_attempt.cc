@@ -18,6 +18,11 @@ namespace {
 constexpr int64_t kBatchPatienceMs = 20;
 // Wait-die knows nothing of long reads and bulk writes, so no wait is unbounded.
 constexpr int64_t kLockPatienceMs = 500;
+// A batch of scripts holds the locks and replies of all. So it starts no further script after the first time, and a
+// script that takes the second time starts again alone. Both grow with the cost of a commit.
+constexpr int64_t kScriptBatchMs = 200;
+constexpr int64_t kLongScriptMs = 500;
+constexpr int64_t kRoundTripsOfScriptBatch = 16;
 constexpr int64_t kShortestTimeoutMs = 50;
 constexpr int64_t kNoticeTimeoutMs = 1000;  // of a request whose reply is not awaited
 
@@ -41,7 +46,7 @@ int64_t commit_allowance_ms(const Task& task, int64_t evaluation_ms) {
 }
 
 bool needs_receipt(const std::unique_ptr<SpanningRequest>& request) {
-  return request->task->is_ticketed_call() && request->writes;
+  return request->task->is_ticketed_call() && request->writes && !request->is_left_out;
 }
 
 }  // namespace
@@ -142,7 +147,28 @@ Coordinator::Ticket TransactionAttempt::add(ShardId shard, BranchCall call) {
 bool TransactionAttempt::run_round(bool last) {
   if (!is_executing()) return false;
   coordinator_.send_calls(last && requests_[0]->torn_reads == 0, denies_oom_);
+  if (requests_[0]->has_scripts) count_script_round();
   return !coordinator_.awaits_replies() || pause();
+}
+
+void TransactionAttempt::count_script_round() {
+  const ExecutorHost& host = services_.host;
+  if (!home_.clustered()) return;
+  const auto is_remote = [&host](ShardId shard) { return host.sink.leader_of(shard) != host.nodes().me; };
+  if (std::ranges::any_of(coordinator_.awaited(), is_remote)) ++host.turn.figures()["transaction_script_round_trips"];
+}
+
+bool TransactionAttempt::begin_request(SpanningRequest& request) {
+  const int64_t now_ms = services_.host.turn.monotonic_now_ms();
+  if (&request == requests_[0].get()) scripts_since_ms_ = now_ms;
+  if (now_ms - scripts_since_ms_ > kScriptBatchMs + distance_allowance_ms()) return false;
+  current_ = &request;
+  current_since_ms_ = now_ms;
+  return true;
+}
+
+int64_t TransactionAttempt::distance_allowance_ms() const {
+  return kRoundTripsOfScriptBatch * services_.shards.round_trip_ms(home_.id());
 }
 
 bool TransactionAttempt::yield() {
@@ -150,13 +176,15 @@ bool TransactionAttempt::yield() {
   return is_executing() && pause() && enter_home() != nullptr;
 }
 
-// A script that is stopped unwinds through code that expects an evaluation, so it gets an empty one.
 bool TransactionAttempt::pause() {
   open_home_.reset();
   fiber_.pause();
-  home_.records().evaluation().begin(true, 0, {{}, {}, Clock()});
+  prepare_unwinding();
   return is_executing();
 }
+
+// A script that is stopped unwinds through code that expects an evaluation, so it gets an empty one.
+void TransactionAttempt::prepare_unwinding() { home_.records().evaluation().begin(true, 0, {{}, {}, Clock()}); }
 
 OpenBranch* TransactionAttempt::enter_home() {
   if (open_home_ || !is_executing()) return open_home_.get();
@@ -184,6 +212,13 @@ void TransactionAttempt::extend_deadline() {
   const ExecutorHost& host = services_.host;
   const int64_t limit_ms = host.turn.settings().script_time_limit_ms;
   const int64_t now_ms = host.turn.monotonic_now_ms();
+  if (current_ != nullptr) {
+    if (now_ms - current_since_ms_ <= kLongScriptMs + distance_allowance_ms() || !is_executing()) return;
+    current_->may_batch = false;
+    for (const auto& each : requests_) services_.timeouts.note_progress(*each->task, now_ms);
+    retry();
+    return prepare_unwinding();
+  }
   const int64_t step_ms = request.extension_ms == 0 ? limit_ms : now_ms - request.extended_at_ms;
   const int64_t more_ms = std::min(step_ms, PausingScript::kWallTimeFactor * limit_ms - request.extension_ms);
   if (more_ms <= 0 || step_ms < std::min(kLongestStepMs, limit_ms / 2)) return;
@@ -195,17 +230,18 @@ void TransactionAttempt::extend_deadline() {
 bool TransactionAttempt::give_way() {
   SpanningRequest& request = *requests_[0];
   if (request.has_large_script || !is_executing()) return false;
-  request.has_large_script = !coordinator_.header().is_run;
+  request.has_large_script = !coordinator_.header().is_batch;
+  if (request.has_large_script) request.may_batch = false;
   services_.timeouts.note_progress(*request.task, services_.host.turn.monotonic_now_ms());
   request.has_large_script ? retry() : return_run();
-  home_.records().evaluation().begin(true, 0, {{}, {}, Clock()});  // as in pause()
+  prepare_unwinding();
   return true;
 }
 
 void TransactionAttempt::wait_for_claim() {
   if (!is_executing()) return;
   services_.timeouts.note_progress(*requests_[0]->task, services_.host.turn.monotonic_now_ms());
-  coordinator_.header().is_run ? return_run() : retry();
+  coordinator_.header().is_batch ? return_run() : retry();
 }
 
 int64_t TransactionAttempt::least_time_left_ms() const {
@@ -224,6 +260,14 @@ void TransactionAttempt::on_reply(ShardId shard, BranchReply reply) {
   const uint64_t needed_bytes = coordinator_.result_bytes() * copies_of_reply(rules, kAcrossShards | kJoined);
   if (needed_bytes > rules.limit.bytes && is_executing() && !coordinator_.header().is_batch)
     fail(rules.limit.error(needed_bytes));
+}
+
+TransactionAttempt::Requests TransactionAttempt::take_left_out() {
+  const auto first = std::ranges::find_if(requests_, [](const auto& request) { return request->is_left_out; });
+  Requests taken(std::make_move_iterator(first), std::make_move_iterator(requests_.end()));
+  requests_.erase(first, requests_.end());
+  for (const auto& request : taken) request->is_left_out = false;
+  return taken;
 }
 
 // The timeout starts again whenever large work advances or a wait for write credit ends, unless that work is lost again
@@ -277,8 +321,9 @@ void TransactionAttempt::send(Coordinator::Message message) {
   const int64_t time_left_ms = std::max(least_time_left_ms(), kShortestTimeoutMs);
   request.age_ms = now_ms - started_ms_;
   const int64_t distance_ms = 4 * services_.shards.round_trip_ms(request.header.id.home);
-  request.patience_ms =
-      std::min(time_left_ms, request.header.is_batch ? kBatchPatienceMs : kLockPatienceMs + distance_ms);
+  // The scripts of a batch would have waited for each other anyway.
+  const bool holds_up_others = request.header.is_batch && (request.header.is_run || !requests_[0]->has_scripts);
+  request.patience_ms = std::min(time_left_ms, holds_up_others ? kBatchPatienceMs : kLockPatienceMs + distance_ms);
   const auto has_other_journal = [this](ShardId shard) { return services_.shards.find(shard) == nullptr; };
   request.durable = request.kind == BranchRequest::Kind::kDecide
                         ? std::ranges::any_of(request.participants, has_other_journal)

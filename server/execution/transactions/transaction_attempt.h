@@ -47,6 +47,8 @@ class TransactionAttempt final : private ProgramHost {
   const Coordinator& coordinator() const { return coordinator_; }
   Requests& requests() { return requests_; }
   const Requests& requests() const { return requests_; }
+  // Removes the last requests, which the batch has not started. Precondition: the program has ended.
+  Requests take_left_out();
 
  private:
   Coordinator::Ticket add(ShardId shard, BranchCall call) override;
@@ -54,6 +56,7 @@ class TransactionAttempt final : private ProgramHost {
   CallResult& result(const Coordinator::Ticket& ticket) override { return coordinator_.result(ticket); }
   void fail(std::string_view error) override { abort(Coordinator::Ending::kFailed, error); }
   OpenBranch* enter_home() override;
+  bool begin_request(SpanningRequest& request) override;
   void leave_home() override { open_home_.reset(); }
   bool yield() override;
   void extend_deadline() override;
@@ -72,9 +75,12 @@ class TransactionAttempt final : private ProgramHost {
   bool lock_databases();
   void commit(Branch& home, std::string_view refusal);
   void note_progress();
+  void count_script_round();
+  int64_t distance_allowance_ms() const;
   int64_t least_time_left_ms() const;
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
   bool pause();
+  void prepare_unwinding();
   void abort(Coordinator::Ending ending, std::string_view error);
   void send(Coordinator::Message message);
   Consistency consistency_for(const BranchRequest& request, int64_t time_left_ms) const;
@@ -92,6 +98,10 @@ class TransactionAttempt final : private ProgramHost {
   int64_t started_ms_;                     // monotonic; when the timestamp was taken
   std::shared_ptr<const bool> delivered_;  // the events
   int64_t delivery_deadline_ms_ = 0;
+  // Of a batch of scripts.
+  SpanningRequest* current_ = nullptr;
+  int64_t scripts_since_ms_ = 0;
+  int64_t current_since_ms_ = 0;
   bool denies_oom_ = false;
   bool has_yielded_ = false;
   bool was_sliced_ = false;

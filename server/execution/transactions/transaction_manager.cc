@@ -262,6 +262,8 @@ void TransactionManager::follow(uint64_t number) {
   if (coordinator.phase() > Coordinator::Phase::kDeciding) queue_.note_decision(number);
   if (coordinator.phase() >= Coordinator::Phase::kCommitting && std::exchange(running.uses_keys, false)) {
     queue_.release(number, attempt.requests());
+    note_script_progress(attempt);
+    for (auto& request : attempt.take_left_out()) queue_.add(std::move(request));
     if (coordinator.phase() == Coordinator::Phase::kCommitting && coordinator.has_decider())
       announce_decision(attempt.requests());
   }
@@ -293,9 +295,24 @@ void TransactionManager::note_run_progress(Running& running) {
     postpone_deadlines(running.attempt->requests(), took_ms);
 }
 
+// Scripts on the same keys run one after the other. Their queue may be longer than a timeout, and still move.
+void TransactionManager::note_script_progress(const TransactionAttempt& attempt) {
+  const Coordinator& coordinator = attempt.coordinator();
+  const int64_t took_ms = host_.turn.monotonic_now_ms() - attempt.started_ms();
+  if (!attempt.requests()[0]->has_scripts || coordinator.header().is_run || !coordinator.has_decider() ||
+      took_ms < kCheckIntervalMs) {
+    return;
+  }
+  postpone_deadlines(attempt.requests(), took_ms, [](const Task& task) {
+    return task.consistency.has_default_timeout && !task.deadline.is_short();
+  });
+}
+
 // The requests that wait for the attempt's keys have waited for its work as well.
-void TransactionManager::postpone_deadlines(const Requests& attempted, int64_t more_ms) {
-  const auto postpone = [&](Task& task) { timeouts_.postpone(task, std::min(more_ms, timeouts_.stalled_ms(task))); };
+void TransactionManager::postpone_deadlines(const Requests& attempted, int64_t more_ms, bool (*may_wait)(const Task&)) {
+  const auto postpone = [&](Task& task) {
+    if (may_wait == nullptr || may_wait(task)) timeouts_.postpone(task, std::min(more_ms, timeouts_.stalled_ms(task)));
+  };
   absl::flat_hash_set<uint64_t> keys;
   for (const auto& request : attempted) {
     postpone(*request->task);
@@ -378,7 +395,7 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   std::string error(discarded && task.as<Transaction>() != nullptr ? kExecAbortPrefix : "");
   error += coordinator.error();
   // The cause may lie with another request of the batch.
-  if (ending == Ending::kFailed && coordinator.header().is_batch) {
+  if (ending == Ending::kFailed && coordinator.header().is_batch && !request->was_killed) {
     if (needs_turn(task, coordinator)) return hand_back(std::move(request));
     request->may_batch = false;
     error = kNoLocksError;

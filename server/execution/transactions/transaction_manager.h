@@ -65,7 +65,9 @@ class TransactionManager {
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   bool needs_turn(const Task& task, const Coordinator& coordinator);
-  void postpone_deadlines(const Requests& attempted, int64_t more_ms);
+  void note_script_progress(const TransactionAttempt& attempt);
+  // Without `may_wait`, all requests may.
+  void postpone_deadlines(const Requests& attempted, int64_t more_ms, bool (*may_wait)(const Task&) = nullptr);
   void announce_decision(const Requests& runs);
   void return_stuck_runs(int64_t now_ms);
   void retry(std::unique_ptr<SpanningRequest> request);

@@ -11,11 +11,14 @@ namespace {
 constexpr size_t kMaxBatchRequests = 256;
 constexpr size_t kMaxBatchBytes = size_t{1} << 20;
 
+// The scripts of a batch take their rounds one after the other.
+bool takes_own_rounds(const SpanningRequest& request) { return request.has_scripts && !request.task->is_run(); }
+
 bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& batch) {
   const SpanningRequest& first = *batch.requests[0];
   return first.may_batch && first.task->shard == request.task->shard && first.writes == request.writes &&
          first.task->is_run() == request.task->is_run() && first.has_scripts == request.has_scripts &&
-         first.shards == request.shards && batch.requests.size() < kMaxBatchRequests &&
+         (takes_own_rounds(request) || first.shards == request.shards) && batch.requests.size() < kMaxBatchRequests &&
          batch.bytes + request.weight <= kMaxBatchBytes;
 }
 
@@ -38,7 +41,8 @@ size_t batch_weight(const Task& task, const Router& router) {
   return weight;
 }
 
-// A request may join a batch if it needs one round, and if nothing but its commands decides its outcome.
+// A request may join a batch if it needs one round or runs scripts, and if nothing but its commands decides its
+// outcome.
 void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   const Task& task = *request.task;
   const auto add_key = [&](Database database, std::string_view name, bool writes) {
@@ -51,16 +55,17 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   request.weight = batch_weight(task, router);
   request.may_batch = task.options.for_branches() == RequestOptions() && !consistency.needs_task() &&
                       !consistency.write.is_set() && !consistency.read.is_set();
-  // NOLOOP needs the writer, and a run's scripts their reader.
-  request.may_batch &= !(task.tracks_keys && (request.writes || task.is_run()));
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     request.has_scripts |=
         spec.is(kInvokesScript) && !(task.is_run() && script_stays_in_one_shard(task, spec, words, router));
     if (spec.scope == Scope::kConnection) return;
-    request.may_batch &= task.is_run() || ((spec.flags & kScripting) == 0 &&
-                                           (spec.scope == Scope::kSplit || router.only_shard(spec, words)));
+    const bool needs_one_round =
+        (spec.flags & kScripting) == 0 && (spec.scope == Scope::kSplit || router.only_shard(spec, words));
+    request.may_batch &= task.is_run() || spec.is(kInvokesScript) || needs_one_round;
     for_each_key(spec, words, [&](size_t i) { add_key(database, words[i], (spec.flags & kWrite) != 0); });
   });
+  // NOLOOP needs the writer, and scripts their reader.
+  request.may_batch &= !(task.tracks_keys && (request.writes || task.is_run() || request.has_scripts));
   request.may_batch &= task.watched_keys().empty();
   for (const WatchedKey& key : task.watched_keys()) add_key(key.database, key.name, false);
   std::ranges::sort(request.shards);
@@ -86,8 +91,11 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
       next_start_ms_ = std::min(next_start_ms_, due_ms);
       continue;
     }
-    auto batch = std::ranges::find_if(
-        batches, [&](const Batch& each) { return request.may_batch && fits_batch(request, each); });
+    // A script joins only a batch that it would otherwise wait for.
+    auto batch = std::ranges::find_if(batches, [&](const Batch& each) {
+      return request.may_batch && fits_batch(request, each) &&
+             (!takes_own_rounds(request) || (conflicts(request, std::nullopt) && !conflicts(request, each.number)));
+    });
     const bool joins = batch != batches.end();
     if (!joins && (batches.size() >= capacity.transactions || (request.has_scripts && capacity.scripts == 0))) continue;
     if (request.has_large_script && !capacity.takes_large_script) continue;

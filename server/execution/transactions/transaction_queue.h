@@ -3,7 +3,8 @@
 //
 // A request waits here while a running transaction of this worker uses one of its keys, which is cheaper than losing a
 // conflict at a participant. Simple requests for the same shards, and runs for any shards, start as one batch, and run
-// in the order of their arrival. So a hot key is locked once for all requests that have gathered meanwhile.
+// in the order of their arrival. So do scripts that share a key. So a hot key is locked once for all requests that have
+// gathered meanwhile.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

@@ -72,7 +72,11 @@ BOOST_AUTO_TEST_CASE(simple_requests_for_the_same_shards_share_a_batch_and_confl
       {{"mget a b", "del a b"}, "1; 2"},
       {{"rename a b", "rename {a}1 {b}1", "rename a b"}, "1 2; 3"},
       {{"del a b", "rename a c", "del a b"}, "1; 2; 3"},  // the third does not overtake the second
-      {{"mget a b", "del a c", "mget a b"}, "1; 2; 3"}};
+      {{"mget a b", "del a c", "mget a b"}, "1; 2; 3"},
+      // A script joins only a batch of scripts that it would have to wait for.
+      {{"eval s 2 a b", "eval s 2 {a}1 {b}1", "eval s 3 a b c", "eval s 2 {a}1 {b}2"}, "13 24"},
+      {{"eval s 2 a b", "eval s 2 {a}1 {b}1", "eval s 2 a {b}1", "eval s 2 a b"}, "1 2; 34"},
+      {{"eval s 2 a b", "del a b", "eval s 2 a b"}, "1; 2; 3"}};
   for (const auto& [commands, waves] : cases) {
     QueueFixture fixture;
     for (const char* const command : commands) fixture.add(command);

@@ -7,28 +7,45 @@
 namespace capstan::tools {
 namespace {
 
-// Takes the entries of CAPSTAN HISTORY, and returns each node's mean.
-std::map<std::string, int64_t> mean_order_waits(const Json& samples) {
-  std::map<std::string, int64_t> waits;
+struct HighFigure {
+  Json nodes = Json::array();
+  int64_t sum = 0;  // of their means
+};
+
+// Takes the entries of CAPSTAN HISTORY, and finds the nodes whose mean of a field is at least `least`.
+HighFigure find_high_figure(const Json& samples, const std::string& field, int64_t least) {
+  std::map<std::string, int64_t> sums;
   std::map<std::string, int64_t> counts;
   for (const Json& sample : samples) {
     const std::string node = sample.at("node").get<std::string>();
-    waits[node] += sample.at("order-wait-ms-per-second").get<int64_t>();
+    sums[node] += sample.value(field, int64_t{0});
     ++counts[node];
   }
-  for (auto& [node, wait] : waits) wait /= counts[node];
-  return waits;
+  HighFigure found;
+  for (const auto& [node, sum] : sums) {
+    if (sum / counts[node] < least) continue;
+    found.nodes.push_back(node);
+    found.sum += sum / counts[node];
+  }
+  return found;
+}
+
+void add_leader_advice(const Json& samples, Json& entries) {
+  constexpr int64_t kLeastPerSecond = 10;
+  const auto [nodes, per_second] = find_high_figure(samples, "script-round-trips-per-second", kLeastPerSecond);
+  if (nodes.empty()) return;
+  entries.push_back({{"nodes", nodes},
+                     {"message", "in the last minute, scripts waited for " + std::to_string(per_second) +
+                                     " round trips per second to shards that other nodes lead"},
+                     {"remedy",
+                      "Give the keys of each script one {hash tag}. If that is not possible, let one node lead "
+                      "all shards: CAPSTAN CONFIG SET leader-zone " +
+                          cell_text(nodes[0]) + "."}});
 }
 
 void add_order_advice(const Json& samples, Json& entries) {
   constexpr int64_t kLeastMsPerSecond = 250;
-  Json nodes = Json::array();
-  int64_t ms_per_second = 0;
-  for (const auto& [node, wait] : mean_order_waits(samples)) {
-    if (wait < kLeastMsPerSecond) continue;
-    nodes.push_back(node);
-    ms_per_second += wait;
-  }
+  const auto [nodes, ms_per_second] = find_high_figure(samples, "order-wait-ms-per-second", kLeastMsPerSecond);
   if (nodes.empty()) return;
   entries.push_back({{"nodes", nodes},
                      {"message", "in the last minute, connections with EVENTUAL or LOCAL requests waited " +
@@ -43,7 +60,10 @@ void add_order_advice(const Json& samples, Json& entries) {
 
 Json fetch_advice(ServerConnection& server, bool is_cluster) {
   Json entries = optional_survey(server, {"CAPSTAN", "HEALTH", "ADVICE"});
-  if (is_cluster) add_order_advice(optional_survey(server, {"CAPSTAN", "HISTORY", "60"}), entries);
+  if (!is_cluster) return entries;
+  const Json samples = optional_survey(server, {"CAPSTAN", "HISTORY", "60"});
+  add_order_advice(samples, entries);
+  add_leader_advice(samples, entries);
   return entries;
 }
 

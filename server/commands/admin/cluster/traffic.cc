@@ -26,7 +26,8 @@ std::string_view remedy_for(RequestKind kind) {
              "not be atomic.";
     case RequestKind::kScript:
       return "A script waits a round trip for each call to another shard, so give all its keys one {hash tag}. In "
-             "BullMQ, drain the queue and rename it to {name}.";
+             "BullMQ, drain the queue and rename it to {name}. Otherwise let one node lead all shards: CAPSTAN CONFIG "
+             "SET leader-zone NODE.";
     case RequestKind::kScriptWithoutKeys:
       return "A script that declares no key starts on shard 0. Declare its keys, and give them one {hash tag}.";
     case RequestKind::kAtomicCommand:
