@@ -47,8 +47,10 @@ ROWS = {
     "STRONG SET": Row(SET),
     "STRONG SET, ORDER SHARD": Row(SET, "shard"),
     "STRONG SET, redirect port": Row(SET, redirects=True),
-    "LOCAL SET": Row("CONSISTENCY LOCAL " + SET, "strong"),
-    "EVENTUAL SET": Row("CONSISTENCY EVENTUAL " + SET, "strong"),
+    "LOCAL SET": Row("CONSISTENCY LOCAL " + SET),
+    "LOCAL SET, ORDER STRONG": Row("CONSISTENCY LOCAL " + SET, "strong"),
+    "EVENTUAL SET": Row("CONSISTENCY EVENTUAL " + SET),
+    "EVENTUAL SET, ORDER STRONG": Row("CONSISTENCY EVENTUAL " + SET, "strong"),
 }
 
 

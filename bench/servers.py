@@ -15,7 +15,7 @@ from testbed import harness
 from testbed.cluster import as_arguments, bootstrap_lines, fields
 from testbed.harness import free_port, wait_for
 from testbed.machines.memory_limit import MemoryLimit
-from testbed.network.proxies import Loopback
+from testbed.network.proxies import Loopback, Proxies
 from testbed.resp import Closed, Connection
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
@@ -210,9 +210,11 @@ def capstan_cluster(nodes=3, *arguments, **options):
     return group
 
 
-def start_cluster(nodes, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list):
-    """A cluster that takes writes, but whose leaders may still move."""
-    network = Loopback(f"n{number}" for number in range(1, nodes + 1))
+def start_cluster(nodes, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list, round_trip_ms=0):
+    """A cluster that takes writes, but whose leaders may still move. Proxies in this process add the round trip."""
+    network = (Proxies if round_trip_ms else Loopback)(f"n{number}" for number in range(1, nodes + 1))
+    if round_trip_ms:
+        network.delay(round_trip_ms / 2)
     flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) + own_arguments() for name in network.names}
     kind = SoleFounder if nodes == 1 else Server
     group = Group(label, [kind(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))

@@ -1,5 +1,5 @@
 // usage: bullmq_load.mjs QUEUE URL SECONDS. Keeps 100 empty jobs in the queue, for a worker with a concurrency of 50.
-// Prints the jobs completed per second.
+// Prints the jobs completed per second, from the first one on.
 import { Queue, Worker } from "bullmq";
 
 const [name, url, seconds] = process.argv.slice(2);
@@ -8,14 +8,15 @@ const connection = { host: hostname, port: Number(port) };
 const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: true } });
 const worker = new Worker(name, async () => {}, { connection, concurrency: 50 });
 await worker.waitUntilReady();
-const started = Date.now();
-let completed = 0;
+let started;
+let completed = -1;
 
 worker.on("error", (error) => {
   console.error(error);
   process.exit(1);
 });
 worker.on("completed", () => {
+  started ??= Date.now();
   ++completed;
   if (Date.now() - started < 1000 * Number(seconds)) return queue.add("empty", {});
   console.log((1000 * completed) / (Date.now() - started));
