@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures a release beside Redis, Valkey and Kvrocks, and writes the figures of the manual.
 
-It needs root and a quiet machine, and takes about 50 minutes on two cores. It writes docs/reference/performance.md
+It needs root and a quiet machine, and takes about an hour on two cores. It writes docs/reference/performance.md
 from bench/release_figures/performance.md.in, the plots in docs/plots, and the table of README.md.
 
 Each part runs another benchmark, and saves its result in --out. After an interruption or a failed part, the same

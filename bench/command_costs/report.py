@@ -2,10 +2,8 @@
 import collections
 from collections.abc import Callable, Iterable, Sequence
 
-from command_costs.results import Result, grows, growth, has_risen, mean, mean_change
+from command_costs.results import HIGH_RATIO, Result, grows, growth, has_risen, mean, mean_change
 from command_costs.setups import SETUPS
-
-HIGH_RATIO = 1.5
 
 
 def _figure(value: float | None) -> str:

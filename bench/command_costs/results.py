@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 
 FLAGGED_GROWTH = 4  # a deeper tree and misses of the processor's cache explain less than this
 FLAGGED_RISE = 1.1
+HIGH_RATIO = 1.5
 
 
 @dataclasses.dataclass

@@ -2,17 +2,22 @@
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
+from command_costs.results import HIGH_RATIO, mean
 from figures import Record
 from release_figures.parts import MIXES
 
 Row = dict[str, str]  # by the column's heading
 MIB = 1 << 20
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
-CLIENTS = {"shared": "one connection, 200 in flight", "pool": "50 connections, P 16", "applications": "an application"}
+CLIENTS = {"shared": "one connection, 200 in flight", "pool": "50 connections, P 16", "applications": "an application",
+           "near": "an application, 1 ms between the nodes", "distant": "10 ms between the nodes"}
 LAYOUTS = {"3x1": "3 nodes, 1 shard", "3x3": "3 nodes, 3 shards", "12x12": "12 nodes, 12 shards"}
 LOSSES = {"killed": "the leader is killed", "killed (lease-reads no)": "the same with `lease-reads no`",
           "stopped": "the leader is frozen with SIGSTOP", "cut off silently": "the leader's packets vanish",
           "rolling restart": "each node is restarted in turn"}
+COMMAND_SETUPS = {"node": "one node", "strong": "STRONG through a follower", "local": "LOCAL through a follower",
+                  "http": "HTTP"}
+WORST_COMMANDS = 10
 CLOUD_LOADS = {"steady": "the steady load", "crash": "the steady load after a crash of all nodes",
                "replace": "the steady load while a follower is replaced", "backup": "the steady load during a backup",
                "writes": "SETs of uniform keys, at a fixed rate",
@@ -203,6 +208,25 @@ def cloud_loads(fits: list[Record], exceeds: list[Record]) -> Iterator[Row]:
                "bytes written per byte set": number(record.get("amplification"))}
 
 
+def command_means(records: list[Record]) -> Iterator[Row]:
+    for setup, name in COMMAND_SETUPS.items():
+        found = [record["ratio"] for record in records if record["setup"] == setup and record["ratio"]]
+        yield {"setup": name, "geometric mean of the ratios": number(mean(found)), "ratios": whole(len(found)),
+               f"of those, above {HIGH_RATIO}": whole(sum(ratio > HIGH_RATIO for ratio in found))}
+
+
+def worst_commands(records: list[Record]) -> Iterator[Row]:
+    """Of one node, and each operation only at its worst size."""
+    worst: dict[str, Record] = {}
+    for record in sorted(records, key=lambda record: -(record["ratio"] or 0)):
+        if record["setup"] == "node" and record["ratio"]:
+            worst.setdefault(record["row"], record)
+    for row, record in list(worst.items())[:WORST_COMMANDS]:
+        yield {"operation on one node": row.partition("/")[2], "size": f"{record['size']:,} {record['unit']}",
+               "Capstan, CPU µs": number(record["cost"]), "peer, CPU µs": number(min(record["references"].values())),
+               "ratio": number(record["ratio"])}
+
+
 def cloud_tasks(fits: list[Record], exceeds: list[Record]) -> Iterator[Row]:
     for size, record in steps_among(CLOUD_TASKS, fits, exceeds):
         yield {"size": size, "task": CLOUD_TASKS[record["step"]], "seconds": number(record["seconds"]),
@@ -236,6 +260,8 @@ TABLES = {
     "more-nodes": Table(more_nodes, ("nodes",)),
     "region-latency": Table(region_latency, ("regions",)),
     "region-traffic": Table(region_traffic, ("regions",)),
+    "command-means": Table(command_means, ("commands",)),
+    "worst-commands": Table(worst_commands, ("commands",)),
     "footprint": Table(footprint, ("footprint",)),
     "failover": Table(failover, ("failover",)),
     "start": Table(start, ("start",)),

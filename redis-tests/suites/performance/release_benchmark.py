@@ -55,6 +55,11 @@ def invented_records():
         "nodes": [{"layout": layout, "command": "GET", "quota_used": 0.5, **LOAD} for layout in tables.LAYOUTS],
         "regions": [{"layout": "two-sites", "site": "east", "idle_bytes_per_second": 1000,
                      **dict.fromkeys(tables.LEVELS, {"get_ms": 1, "set_ms": 2, "bytes_per_set": 100})}],
+        "commands": [{"setup": setup, "row": row, "size": size, "unit": "bytes", "cost": cost, "references": {"R": 2},
+                      "ratio": cost / 2 if row != "json/JSON.GET" else None}
+                     for setup in tables.COMMAND_SETUPS
+                     for row, size, cost in (("strings/GET", 10, 1), ("strings/GET", 9000, 16), ("strings/SET", 10, 4),
+                                             ("json/JSON.GET", 10, 99))],
         "footprint": [{"data": "empty", "Capstan": {"memory_bytes": 1 << 20, "disk_bytes": 0}}],
         "failover": [{"name": "killed", "median_ms": 77, "worst_ms": 88}],
         "start": [{"server": "Capstan", "start after a clean stop": 0.1, "start after kill -9": 1}],
@@ -113,6 +118,8 @@ def test_the_writer(context):
         assert "| GET | 16 | Valkey 2.0 | 1,235 | 6.00 | 1.50 | 1.50 | 2.00 | 2.00 |" in page
         assert "| exceeds | a backup with default options | 2.00 | 5.00 |" in page
         assert "killed for lack of memory" in page
+        assert "| one node | 2.00 | 3 | 2 |" in page
+        assert "| GET | 9,000 bytes | 16.0 | 2.00 | 8.00 |\n| SET | 10 bytes | 4.00 | 2.00 | 2.00 |\n\n" in page
         before, after = README.split("| old |\n|---|\n| 1 |\n")
         assert readme.startswith(before + manual.BEGIN) and readme.endswith(manual.END + "\n" + after), readme
         assert ("| three nodes, STRONG SET | 1,235 | 6.00 | Valkey 2.0, two replicas, `appendfsync always`, `WAIT 1` |"
