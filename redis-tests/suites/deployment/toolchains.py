@@ -37,7 +37,7 @@ def test_cmake_lists_all_unmet_requirements(context):
         assert "found 0.9.90" in configure(folder, {"lmdb": "0.9.90"})
         tools = dict.fromkeys(("libcurl", "libzstd", "pugixml", "zlib", "hiredis"))
         server_only = ["-DCAPSTAN_TOOLS=OFF", "-DCAPSTAN_TESTS=OFF"]
-        server_only += [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in ("CLI11", "Boost")]
+        server_only += [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in ("CLI11", "boost_unit_test_framework")]
         assert configure(folder, {"lmdb": "0.9.35", "libxxhash": "0.8.3", **tools}, *server_only) == ""
 
 
