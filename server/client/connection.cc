@@ -26,8 +26,9 @@ bool is_socket_ready(int descriptor, bool to_read, bool to_write) {
   return poll(&state, 1, 0) > 0 && (state.revents & state.events) != 0;
 }
 
-// A large reply may have been built in the buffer and taken back. Its room would count towards maxmemory-clients.
-constexpr size_t kAllowedSpareBytes = 4 << 20;
+// A large reply may have been built in the buffer and taken back. Its room would count towards maxmemory-clients,
+// but towards no share, so turns would not keep many such connections from being closed.
+constexpr size_t kAllowedSpareBytes = ClientEviction::kSmallBytes;
 
 }  // namespace
 

@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import os
 import pathlib
+import re
 import signal
 import time
 
@@ -120,6 +121,24 @@ def test_others_pass_clients_that_do_not_read(context):
         assert all(reader.call("GET", "small").value == b"1" for _ in range(200))
         assert all(reader.call("GET", "big").value == VALUE * 10 for _ in range(2))
         assert statistic(server, "evicted_clients") < 50
+
+
+def test_a_reader_keeps_no_memory_while_it_waits(context):
+    """At a follower, a long read begins in the connection's buffer, and is taken back to wait for its turn."""
+    node = small_cluster(context, {"shards": 1, "io-threads": 1})[-1]
+    node.call("RPUSH", "list", *ELEMENTS)
+    wait_for(lambda: node.call("LLEN", "list") and statistic(node, "follower_reads"), "the follower reads by itself")
+    with contextlib.ExitStack() as stack:
+        readers = [slow_client(stack, node) for _ in range(40)]
+        for reader in readers:
+            reader.call("PING")
+        os.kill(node.pid, signal.SIGSTOP)
+        for reader in readers:
+            reader.send("LRANGE", "list", 0, -1)
+        os.kill(node.pid, signal.SIGCONT)
+        wait_for(lambda: int(info(node, "clients")["clients_waiting_for_memory"]), "readers wait")
+        memory = re.findall(rb" omem=0 tot-mem=(\d+)", node.call("CLIENT", "LIST").value)
+        assert max(map(int, memory)) < 100_000, memory
 
 
 def test_http_clients(context):
