@@ -20,7 +20,9 @@ void ClientBuffers::recount(Use& use) {
   if (use.is_waiting || use.submitted != 0) use.idle_ticks = use.silent_ticks = 0;
   const uint64_t counted = counts(use) ? use.buffered + use.submitted : 0;
   const uint64_t waiting = use.is_waiting ? use.buffered : 0;
+  const uint64_t slow = counted == 0 && use.silent_ticks < kStalledTicks ? use.buffered : 0;
   add_change(node_.bytes, counted - use.counted);
+  add_change(node_.slow_bytes, slow - std::exchange(use.slow, slow));
   add_change(node_.holders, uint64_t{counted != 0} - uint64_t{use.counted != 0});
   add_change(node_.waiting_bytes, waiting - use.waiting);
   counted_ += counted - std::exchange(use.counted, counted);

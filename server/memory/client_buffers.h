@@ -20,6 +20,7 @@ struct alignas(64) ShareCounters {
   std::atomic<uint64_t> holders{0};
   std::atomic<uint64_t> waiting_bytes{0};  // the part of `bytes` that only a turn of its holder can free
   std::atomic<uint64_t> all_bytes{0};      // including the buffers that do not count
+  std::atomic<uint64_t> slow_bytes{0};     // those that do not count, of clients that have not stalled
 };
 
 class ClientBuffers {
@@ -73,6 +74,7 @@ class ClientBuffers {
     bool is_waiting = false;
     uint64_t counted = 0;  // its parts of the sums below
     uint64_t waiting = 0;
+    uint64_t slow = 0;
   };
   using Uses = absl::flat_hash_map<uint64_t, Use>;
 

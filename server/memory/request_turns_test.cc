@@ -127,6 +127,24 @@ BOOST_AUTO_TEST_CASE(small_senders_never_wait_for_large_ones) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(a_slow_client_is_known_to_the_node_until_it_stalls) {
+  ShareCounters node;
+  ClientBuffers buffers(node);
+  buffers.configure(kLimit, kStepBytes);
+  buffers.set(1, kLimit);
+  for (int tick = 0; tick < 20; ++tick) {
+    BOOST_TEST(node.slow_bytes.load() == (tick < 3 ? 0 : kLimit));
+    BOOST_TEST(node.bytes + node.slow_bytes == kLimit);
+    buffers.tick(kCrowdedBytes);
+  }
+  BOOST_TEST(node.bytes + node.slow_bytes == 0u);
+  buffers.note_transfer(1, 1);
+  buffers.tick(kCrowdedBytes);
+  BOOST_TEST(node.slow_bytes.load() == kLimit);
+  buffers.set(1, 0);
+  BOOST_TEST(node.slow_bytes.load() == 0u);
+}
+
 BOOST_AUTO_TEST_CASE(a_lone_sender_waits_at_most_one_iteration) {
   Crowd crowd(2);
   crowd.add(1, {.size = 5 * kLimit});

@@ -274,7 +274,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
     const bool may_repeat = !sessions_.has_unanswered(ClientShard(*task), kAnyUnanswered) &&
                             !sessions_.has_later_write(*task, answer.id) &&
                             timeouts_.left_ms(*task) > task->deadline.timeout_ms / 2;
-    if (may_repeat && unsent_bytes != 0 && unsent_bytes + answer.reply.size() > limit)
+    if (may_repeat && unsent_bytes != 0 && unsent_bytes + turns.slow_bytes() + answer.reply.size() > limit)
       return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
     if (unsent_bytes > limit) {
       queues_.wake();

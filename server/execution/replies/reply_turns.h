@@ -51,6 +51,8 @@ class ReplyTurns {
   uint64_t release(const Task& task);
   // Of the replies at all connections of the node.
   uint64_t unsent_bytes() const { return unsent_->bytes.load(std::memory_order_relaxed); }
+  // The replies of slow clients, which unsent_bytes() includes only from the next tick of a crowded node.
+  uint64_t slow_bytes() const { return unsent_->slow_bytes.load(std::memory_order_relaxed); }
   PausedClients& paused() { return paused_; }
 
   // --- for other nodes, which know of this node's connections only what it reports
