@@ -26,8 +26,8 @@ bool is_socket_ready(int descriptor, bool to_read, bool to_write) {
   return poll(&state, 1, 0) > 0 && (state.revents & state.events) != 0;
 }
 
-// A large reply may have been built in the buffer and taken back. Its room would count towards maxmemory-clients,
-// but towards no share, so turns would not keep many such connections from being closed.
+// A command may write a large reply into the buffer and then truncate it. The unused capacity counts towards
+// maxmemory-clients, and flow control does not limit it. So it is freed, or many waiting readers could be closed.
 constexpr size_t kAllowedSpareBytes = ClientEviction::kSmallBytes;
 
 }  // namespace

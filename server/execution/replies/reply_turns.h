@@ -51,7 +51,7 @@ class ReplyTurns {
   uint64_t release(const Task& task);
   // Of the replies at all connections of the node.
   uint64_t unsent_bytes() const { return unsent_->bytes.load(std::memory_order_relaxed); }
-  // The replies of slow clients, which unsent_bytes() includes only from the next tick of a crowded node.
+  // The unsent replies that unsent_bytes() leaves out because their clients are slow. Stalled clients are in neither.
   uint64_t slow_bytes() const { return unsent_->slow_bytes.load(std::memory_order_relaxed); }
   PausedClients& paused() { return paused_; }
 
