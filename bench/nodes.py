@@ -11,7 +11,6 @@ timers are ten times the defaults.
 Writes nodes.md into --out.
 """
 import argparse
-import collections
 import contextlib
 import dataclasses
 import itertools
@@ -125,21 +124,16 @@ def start(layout: str, binary: pathlib.Path) -> servers.Group:
     return group
 
 
-def thread_cpu_ns(server: servers.Server) -> collections.Counter[str]:
-    return collections.Counter({task.name: int((task / "schedstat").read_text().split()[0])
-                                for task in pathlib.Path(f"/proc/{server.pid}/task").iterdir()})
-
-
 def worker_balance(options: argparse.Namespace) -> str:
     """The workers are the busiest threads. The kernel spreads connections at random, so there are many."""
     group = servers.capstan_cluster(3, "--shards", 12, "--io-threads", WORKERS, "--pipeline-order", "shard",
                                     *SLOW_TIMERS, binary=options.server.resolve())
     servers.load(group.front, KEYS, 64)
-    before = [thread_cpu_ns(member) for member in group.members]
+    before = [member.thread_cpu_ns() for member in group.members]
     with ThreadPoolExecutor(len(group.members)) as threads:
         list(threads.map(lambda member: servers.generate(member, "--request", SET, "--clients", 50, "--pipeline", 16,
                                                          "--seconds", options.seconds), group.members))
-    used = [sorted((thread_cpu_ns(member) - start).values())[-WORKERS:] for member, start in zip(group.members, before)]
+    used = [sorted((member.thread_cpu_ns() - start).values())[-WORKERS:] for member, start in zip(group.members, before)]
     group.discard()
     return ", ".join(f"{max(times) * WORKERS / sum(times):.2f}" for times in used)
 

@@ -1,6 +1,8 @@
 """Servers under measurement: started on free ports of 127.0.0.1 with a directory of their own on the disk, watched
 through /proc, stopped by their process id, and gone when the script ends, however it ends."""
 import atexit
+import collections
+import contextlib
 import ctypes
 import json
 import os
@@ -98,6 +100,14 @@ class Process(harness.Process):
         """CPU seconds used so far; children that it has waited for (Redis' AOF rewrites) count, in the kernel's ticks."""
         fields = pathlib.Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
         return own_cpu_s(self.pid) + sum(map(int, fields[13:15])) / TICKS
+
+    def thread_cpu_ns(self) -> collections.Counter[str]:
+        """CPU time used so far, by thread id. It leaves out threads that have ended."""
+        used: collections.Counter[str] = collections.Counter()
+        for task in pathlib.Path(f"/proc/{self.pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                used[task.name] = int((task / "schedstat").read_text().split()[0])
+        return used
 
     def memory(self):
         """RSS and RssAnon in bytes."""
