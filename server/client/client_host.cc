@@ -5,6 +5,7 @@
 
 #include "formats/json/cache_memory.h"
 #include "server/client/access_control.h"
+#include "server/client/batch_receiver.h"
 #include "server/client/blocked_client.h"
 #include "server/client/client_set.h"
 #include "server/client/dispatcher.h"
@@ -58,6 +59,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       redirector_(std::make_unique<Redirector>(*this, [this] { clients_->resume_postponed(); })),
       clients_(std::make_unique<ClientSet>(*this)),
       dispatcher_(std::make_unique<Dispatcher>(*this)),
+      batch_receiver_(std::make_unique<BatchReceiver>(*this)),
       pubsub_(std::make_unique<PubSub>(*this, shared.workers())),
       tracking_(std::make_unique<ClientTracking>(*this, peers)),
       monitors_(std::make_unique<MonitorFeed>(*this, shared.workers())),
@@ -129,25 +131,14 @@ void ClientHost::adopt_layout(cluster::LayoutSnapshot layout) {
 }
 
 void ClientHost::receive_batches() {
-  struct Receiver {
-    ClientHost& worker;
-    void command(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
-      worker.executor_->run_forwarded(command, arguments);
-    }
-    void reply(const ForwardedReply& reply, std::string_view bytes) { worker.deliver(reply.to, bytes, reply.weight); }
-    void action(Action& action) {
-      const RequestGrouper::Scope scope = worker.executor_->suspend_groups();
-      action();
-    }
-  };
   const RequestGrouper::Scope scope = executor_->allow_groups();
-  mailbox_.receive(Receiver{*this});
+  mailbox_.receive([this](Batch& batch) { batch_receiver_->receive(batch); });
 }
 
 void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
   const unsigned worker = owner(task->shard);
   if (worker == index()) return executor_->submit(std::move(task));
-  post(worker, [task = std::move(task)](ClientHost& other) mutable { other.executor_->submit(std::move(task)); });
+  mailbox_.outgoing(worker).add_task(std::move(task));
 }
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {

@@ -20,6 +20,7 @@
 namespace capstan {
 
 class AccessControl;
+class BatchReceiver;
 class ClientSet;
 class ClientTracking;
 class Dispatcher;
@@ -179,6 +180,7 @@ class ClientHost final : public ClientContext, public ReplySink {
   const std::unique_ptr<Redirector> redirector_;
   const std::unique_ptr<ClientSet> clients_;
   const std::unique_ptr<Dispatcher> dispatcher_;
+  const std::unique_ptr<BatchReceiver> batch_receiver_;
   const std::unique_ptr<PubSub> pubsub_;
   const std::unique_ptr<ClientTracking> tracking_;
   const std::unique_ptr<MonitorFeed> monitors_;

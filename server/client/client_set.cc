@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <experimental/scope>
 
 #include "server/client/client_host.h"
 #include "server/client/monitor_feed.h"
@@ -51,9 +52,27 @@ void ClientSet::accept_all(int listener) {
   for (int i = 0; i < kMaxAccepts; ++i) {
     const int descriptor = accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (descriptor < 0) return;
-    // A displaced connection keeps its descriptor until the end of the loop iteration.
-    if (add(descriptor, ports_.at(listener))->session.has(kInReserve)) return;
+    const unsigned worker = host_.shared().placement().choose(host_.index(), host_.owners());
+    if (worker != host_.index()) {
+      hand_over(worker, descriptor, ports_.at(listener));
+    } else if (add(descriptor, ports_.at(listener))->session.has(kInReserve)) {
+      return;  // a displaced connection keeps its descriptor until the end of the loop iteration
+    }
   }
+}
+
+void ClientSet::hand_over(unsigned worker, int descriptor, ClientPort port) {
+  std::experimental::unique_resource socket(descriptor, &close);  // the worker may end before it gets the message
+  host_.post(worker, [socket = std::move(socket), port](ClientHost& receiver) mutable {
+    socket.release();
+    receiver.clients().take_over(socket.get(), port);
+  });
+}
+
+// It counts as in transit until the end of the loop iteration, when a connection that it displaces has been closed.
+void ClientSet::take_over(int descriptor, ClientPort port) {
+  add(descriptor, port);
+  ++taken_over_;
 }
 
 Connection* ClientSet::admit(int descriptor, ClientPort port) {
@@ -61,6 +80,7 @@ Connection* ClientSet::admit(int descriptor, ClientPort port) {
   Connection& connection = *(connections_[id] = std::make_unique<Connection>(host_, descriptor, id, port));
   if (const auto& nodes = host_.settings().cluster)
     connection.session.public_id = public_client_id(host_, nodes->me, id);
+  host_.shared().placement().opened(host_.index());
   reserve_.add(connection);
   return &connection;
 }
@@ -154,12 +174,14 @@ void ClientSet::retire(Connection& connection) {
   eviction_.recount(connection);
   // At once: clients that come in this turn may have its place.
   reserve_.remove(connection);
+  host_.shared().placement().closed(host_.index());
   retired_.push_back(connection.session.id);
   if (!host_.settings().cluster) return;
   host_.post_to_executors([client = connection.session.id](Executor& each) { each.sessions().client_closed(client); });
 }
 
 void ClientSet::free_retired() {
+  for (; taken_over_ > 0; --taken_over_) host_.shared().placement().arrived(host_.index());
   if (retired_.empty()) return;
   const auto dead = [](const Connection* connection) { return connection->dead(); };
   std::erase_if(with_output_, dead);

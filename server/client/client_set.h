@@ -89,6 +89,8 @@ class ClientSet {
  private:
   static void on_accept(evutil_socket_t listener, short, void* self);
   void accept_all(int listener);
+  void hand_over(unsigned worker, int descriptor, ClientPort port);
+  void take_over(int descriptor, ClientPort port);
   Connection* admit(int descriptor, ClientPort port = {});
 
   ClientHost& host_;
@@ -110,6 +112,7 @@ class ClientSet {
   std::vector<uint64_t> retired_;
   std::vector<Connection*> holding_;  // have output that waits for a sync
   uint64_t uncounted_bytes_ = 0;      // of the connections that ClientEviction does not count
+  size_t taken_over_ = 0;             // connections from other workers, in this loop iteration
   int64_t last_check_ms_ = 0;
   int64_t paused_until_ms_ = 0;
 };

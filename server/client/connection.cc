@@ -69,6 +69,7 @@ void Connection::attach(Gateway& gateway) {
 void Connection::on_readable(evutil_socket_t, short, void* self) { static_cast<Connection*>(self)->receive(); }
 
 void Connection::receive() {
+  host_.mailbox().end_sleep();  // other workers need not wake this one while it reads its sockets
   host_.clients().departures().notice_freeze();
   if (dead_ || (read_turn_.is_contended() && awaits_turn_to_read())) return;
   if (!input_.empty() || !takes_commands()) return receive_into_own(parser.needed());

@@ -11,7 +11,6 @@
 #include "server/client/monitor.h"
 #include "server/client/monitor_feed.h"
 #include "server/client/pipeline/request_steps.h"
-#include "server/client/prefetch_guesses.h"
 #include "server/client/redirector.h"
 #include "server/client/scan_tasks.h"
 #include "server/client/spanning_waits.h"
@@ -138,41 +137,35 @@ bool Dispatcher::take_unfinished(Connection& connection, resp::Outcome outcome) 
 }
 
 void Dispatcher::prefetch(std::span<const Received> received) {
-  for (const Received& one : received.first(std::min(received.size(), kMaxPrefetchedKeys))) {
+  for (const Received& one : received.first(std::min(received.size(), CommandPrefetcher::kMaxKeys))) {
     const std::string_view key = second_word(one.bytes);
     if (key.empty()) continue;
-    Shard* const shard = host_.executor().shard(host_.router().shard_of(key));
-    if (shard != nullptr) prefetcher_.add(shard->keyspace(), key, true);
+    if (Shard* const shard = host_.executor().shard(host_.router().shard_of(key)))
+      prefetcher_.add_key(*shard, key, true);
   }
   prefetcher_.run();
 }
 
-// Finds out which commands can take the fast path, and prefetches the keys that they will use on this node.
+// Finds out which commands can take the fast path, and prefetches the keys that they will use on this worker.
 void Dispatcher::look_ahead(const Session& session, size_t commands) {
-  size_t keys = 0;
   for (Parsed& parsed : std::span(ahead_).first(commands)) {
     classify(parsed);
     if (commands == 1 || !parsed.fast || parsed.spec->scope == Scope::kConnection) continue;
-    if (is_write_for_leader(session, parsed)) continue;
-    const CommandSpec& spec = *parsed.spec;
-    const std::string_view element = named_element(spec, parsed.command);
-    for_each_key(spec, parsed.command, [&](size_t key) {
+    if (parsed.shard_id != kNoShard) {
+      const Level level = parsed.level ? parsed.level->level : session.default_level(host_.settings()).level;
+      if (parsed.shard == nullptr || is_write_for_leader(*parsed.shard, parsed.spec->flags, level)) continue;
+    }
+    prefetcher_.add_command(*parsed.spec, parsed.command, [&](std::string_view key) {
       Shard* const shard =
-          parsed.shard != nullptr ? parsed.shard : host_.executor().shard(host_.router().shard_of(parsed.command[key]));
-      if (shard != nullptr && !host_.executor().shards().held_elsewhere(shard->id()) && ++keys <= kMaxPrefetchedKeys)
-        prefetcher_.add(shard->keyspace(), parsed.command[key], (spec.flags & kWrite) != 0, element);
+          parsed.shard != nullptr ? parsed.shard : host_.executor().shard(host_.router().shard_of(key));
+      return shard != nullptr && !host_.executor().shards().held_elsewhere(shard->id()) ? shard : nullptr;
     });
   }
   prefetcher_.run();
 }
 
-[[gnu::always_inline]] inline bool Dispatcher::is_write_for_leader(const Session& session, const Parsed& parsed) const {
-  if (parsed.shard == nullptr || !parsed.shard->clustered() || (parsed.spec->flags & kWrite) == 0) return false;
-  const Level level = parsed.level ? parsed.level->level : session.default_level(host_.settings()).level;
-  return level == Level::kStrong && !parsed.shard->replica().leads();
-}
-
 [[gnu::always_inline]] inline void Dispatcher::classify(Parsed& parsed) {
+  parsed.shard_id = kNoShard;
   parsed.shard = nullptr;
   parsed.level.reset();
   parsed.command = parsed.words;
@@ -186,8 +179,9 @@ void Dispatcher::look_ahead(const Session& session, size_t commands) {
                   spec.keys.first == 0;  // keys need a level
     return;
   }
-  if (spec.scope == Scope::kShard || spec.scope == Scope::kSplit) parsed.shard = local_shard(spec, parsed.command);
-  parsed.fast = parsed.shard != nullptr || (is_split_read(spec) && !parsed.level && !host_.settings().cluster);
+  if (spec.scope == Scope::kShard || spec.scope == Scope::kSplit) parsed.shard_id = only_shard(spec, parsed.command);
+  if (parsed.shard_id != kNoShard) parsed.shard = host_.executor().shard(parsed.shard_id);
+  parsed.fast = parsed.shard_id != kNoShard || (is_split_read(spec) && !parsed.level && !host_.settings().cluster);
 }
 
 // A prefix with an error, or with options that need a Task, is left to the slow path.
@@ -205,20 +199,28 @@ void Dispatcher::take_level_prefix(Parsed& parsed) {
   // These flags only choose a level, and a prefix or the connection's own level takes precedence.
   if ((session.flags & ~(kOwnLevel | kLocalReads | kUserOptions)) != 0 || (host_.flags() & ~kLevelRules) != 0)
     return false;
-  return parsed.shard != nullptr && (parsed.level || (session.has(kOwnLevel) && is_fast_level(session.consistency)));
+  return parsed.shard_id != kNoShard &&
+         (parsed.level || (session.has(kOwnLevel) && is_fast_level(session.consistency)));
 }
 
 void Dispatcher::limit_fast_path(ListenerKind listener, size_t commands) {
   for (Parsed& parsed : std::span(ahead_).first(commands)) {
     parsed.fast &= listener == ListenerKind::kRedirect &&
-                   (parsed.shard == nullptr || host_.redirector().leads(parsed.shard->id()));
+                   (parsed.shard_id == kNoShard || host_.redirector().leads(parsed.shard_id));
   }
+}
+
+[[gnu::always_inline]] inline OperationMeter::Dispatch Dispatcher::begin_fast(Connection& connection,
+                                                                              const Parsed& parsed, Level level) {
+  note_write(connection.session, *parsed.spec, level);
+  host_.count_keys(connection.session.database, *parsed.spec, parsed.command);
+  return meter_.measure(connection, *parsed.spec, level);
 }
 
 bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   const CommandSpec& spec = *parsed.spec;
   connection.session.last_command = &spec;
-  if (parsed.shard == nullptr) {
+  if (parsed.shard_id == kNoShard) {
     if (spec.scope == Scope::kSplit) return run_split_read(connection, parsed);
     step_ = connection_step(spec, spec.flags, Level::kStrong);
     if (step_.publishes && connection.pipeline.orders_by_key(host_.settings()))
@@ -233,7 +235,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
   connection.session.library.fit_timeout(consistency, host_.settings());
   rules_.complete(consistency, spec, parsed.command);
-  step_ = shard_step(spec.flags, parsed.shard->id(), consistency);
+  step_ = shard_step(spec.flags, parsed.shard_id, consistency);
   consistency.is_ordered_by_key = connection.pipeline.orders_by_key(host_.settings());
   if (consistency.is_ordered_by_key) connection.pipeline.describe_keys(step_, spec, parsed.command);
   if (connection.pipeline.may_wait(step_)) [[unlikely]]
@@ -242,13 +244,15 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
     checks_.note_weak_use(connection.session, spec, parsed.command, consistency.level);
   if (consistency.level == Level::kStrong && checks_.awaits_sync(connection.session, spec, parsed.level.has_value()))
     connection.sync_before_next_reply();
+  if (parsed.shard == nullptr) {
+    StalledReads::drop_ticket(connection.session);
+    return run_elsewhere(connection, parsed, consistency, false);
+  }
   if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
       consistency.read.is_set()) [[unlikely]] {
     return run_not_at_once(connection, parsed, consistency);
   }
-  note_write(connection.session, spec, consistency.level);
-  host_.count_keys(connection.session.database, spec, parsed.command);
-  const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
+  const OperationMeter::Dispatch measured = begin_fast(connection, parsed, consistency.level);
   run_here(connection, spec, parsed.command, *parsed.shard, consistency);
   return true;
 }
@@ -283,23 +287,29 @@ bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, c
     request_read_indexes_after(parsed, session, consistency);
     return false;
   }
-  note_write(session, spec, consistency.level);
-  host_.count_keys(session.database, spec, parsed.command);
-  const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
-  if (verdict.kind == Kind::kRun) {
-    connection.operation.started_ns = session.read_index.since_ns;
-    run_here(connection, spec, parsed.command, shard, consistency, [&](Call& call) {
-      call.now_ms = verdict.now_ms;
-      return CommandResult(shard.commands().read_at_follower(call));
-    });
-  } else if (const Result<> possible = rules_.check_quorums(consistency); !possible) {
+  if (verdict.kind != Kind::kRun) return run_elsewhere(connection, parsed, consistency, is_offered);
+  const OperationMeter::Dispatch measured = begin_fast(connection, parsed, consistency.level);
+  connection.operation.started_ns = session.read_index.since_ns;
+  run_here(connection, spec, parsed.command, shard, consistency, [&](Call& call) {
+    call.now_ms = verdict.now_ms;
+    return CommandResult(shard.commands().read_at_follower(call));
+  });
+  return true;
+}
+
+// At another worker or node, or as a task of this worker.
+bool Dispatcher::run_elsewhere(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency,
+                               bool needs_leader) {
+  const CommandSpec& spec = *parsed.spec;
+  const OperationMeter::Dispatch measured = begin_fast(connection, parsed, consistency.level);
+  if (const Result<> possible = rules_.check_quorums(consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);
-  } else {
-    const Request request{parsed.command, &spec, false, {consistency}};
-    RequestOrigin origin = session.origin(open_place(connection, spec, parsed.command));
-    origin.needs_leader = is_offered;
-    send_part(connection, request, shard.id(), parsed.command, origin);
+    return true;
   }
+  const Request request{parsed.command, &spec, false, {consistency}};
+  RequestOrigin origin = connection.session.origin(open_place(connection, spec, parsed.command));
+  origin.needs_leader = needs_leader;
+  send_part(connection, request, parsed.shard_id, parsed.command, origin);
   return true;
 }
 
@@ -355,10 +365,9 @@ uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
                                        host_.stats().large_request_bytes(words)});
 }
 
-inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
-  if (host_.router().is_trivial(spec)) return host_.executor().shard(0);  // the optional costs a stall
-  const std::optional<ShardId> shard = host_.router().only_shard(spec, words);
-  return shard ? host_.executor().shard(*shard) : nullptr;
+inline ShardId Dispatcher::only_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
+  if (host_.router().is_trivial(spec)) return 0;  // the optional costs a stall
+  return host_.router().only_shard(spec, words).value_or(kNoShard);
 }
 
 // Precondition: Executor::runs_at_once().

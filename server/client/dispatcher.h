@@ -1,17 +1,19 @@
 // From words to effects: finds the command, checks what must be checked, and sends it where it runs. In the ordinary
-// state (no flag set, shard on this worker) that is one look-up and CommandRunner::run with the reply written in place.
+// state, with no flag set, that is one look-up. Then a shard of this worker writes the reply in place, and the command
+// for any other shard joins the batch for its worker.
 #pragma once
 
 #include <array>
 #include <cstdint>
+#include <limits>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 
-#include "lmdb-store/keyspace/prefetcher.h"
 #include "resp/parser.h"
 #include "server/client/command_checks.h"
+#include "server/client/command_prefetcher.h"
 #include "server/client/connection.h"
 #include "server/client/operation_meter.h"
 #include "server/client/stalled_reads.h"
@@ -70,6 +72,8 @@ class Dispatcher {
   using Request = CommandChecks::Request;
   using Next = CommandChecks::Next;
 
+  static constexpr ShardId kNoShard = std::numeric_limits<ShardId>::max();
+
   // A command that has been parsed, with what was found out about it ahead of its turn.
   struct Parsed {
     resp::Arguments words;
@@ -77,25 +81,28 @@ class Dispatcher {
     std::optional<BasicConsistency> level;      // of that prefix
     size_t end = 0;                             // of its bytes in the input
     const CommandSpec* spec = nullptr;
-    bool fast = false;       // it needs none of run_slowly()'s looks
-    Shard* shard = nullptr;  // where it runs if it is fast; nullptr: on the connection
+    bool fast = false;  // it needs none of run_slowly()'s looks
+    // Where it runs if it is fast.
+    ShardId shard_id = kNoShard;  // kNoShard: on the connection
+    Shard* shard = nullptr;       // nullptr: not at a shard of this worker
   };
   // Commands parsed ahead: enough to wait for memory once for all their keys.
   static constexpr size_t kAhead = 16;
-  static constexpr size_t kMaxPrefetchedKeys = 64;
 
   bool take_batch(Connection& connection, std::string_view input, size_t& done);
   bool refuses_for_size(Connection& connection);
   bool take_unfinished(Connection& connection, resp::Outcome outcome);
   void look_ahead(const Session& session, size_t commands);
-  bool is_write_for_leader(const Session& session, const Parsed& parsed) const;
   void classify(Parsed& parsed);
   void take_level_prefix(Parsed& parsed);
   bool runs_fast(const Session& session, const Parsed& parsed) const;
   void limit_fast_path(ListenerKind listener, size_t commands);
-  // The next five return false if the command has to wait; nothing has happened then.
+  OperationMeter::Dispatch begin_fast(Connection& connection, const Parsed& parsed, Level level);
+  // The next six return false if the command has to wait; nothing has happened then.
   bool run_fast(Connection& connection, const Parsed& parsed);
   bool run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency);
+  bool run_elsewhere(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency,
+                     bool needs_leader);
   bool run_split_read(Connection& connection, const Parsed& parsed);
   bool run_slowly(Connection& connection);
   bool route(Connection& connection, Request& request);
@@ -127,7 +134,7 @@ class Dispatcher {
   static std::unique_ptr<Task> begin_task(Connection& connection, const Request& request, ShardId shard,
                                           std::span<const std::string_view> words, const RequestOrigin& origin);
   void reply_protocol_error(Connection& connection);
-  Shard* local_shard(const CommandSpec& spec, std::span<const std::string_view> words);
+  ShardId only_shard(const CommandSpec& spec, std::span<const std::string_view> words);
 
   ClientHost& host_;
   const ConsistencyRules rules_;
@@ -135,7 +142,7 @@ class Dispatcher {
   size_t batch_size_ = 0;   // the commands in ahead_
   size_t input_bytes_ = 0;  // that are being processed
   StalledReads stalled_reads_;
-  lmdb_store::Prefetcher prefetcher_;
+  CommandPrefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
   RequestStep step_;                             // of that command
   bool queues_ = false;                          // that command joins the Pipeline's queue

@@ -94,12 +94,7 @@ bool Mailbox::begin_sleep() {
 
 void Mailbox::wake() {
   const uint64_t one = 1;
-  [[maybe_unused]] const ssize_t written = write(wake_descriptor_, &one, sizeof one);  // full: awake anyway
-}
-
-void Mailbox::clear_wake() {
-  uint64_t count;
-  [[maybe_unused]] const ssize_t bytes = read(wake_descriptor_, &count, sizeof count);
+  [[maybe_unused]] const ssize_t written = write(wake_descriptor_, &one, sizeof one);  // 64 bits never fill
 }
 
 }  // namespace capstan

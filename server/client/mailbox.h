@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <concepts>
 #include <deque>
 #include <memory>
 #include <span>
@@ -38,12 +39,11 @@ class Mailbox {
   bool has_work() const;
 
   // --- receiving
-  // Passes the other workers' messages to a receiver of Batch::visit().
-  template <typename Receiver>
-  void receive(Receiver receiver) {
+  // Passes the other workers' batches to `take`.
+  void receive(std::invocable<Batch&> auto take) {
     for (const auto& queue : queues_from_) {
       while (std::unique_ptr<Batch> batch = queue->pop()) {
-        batch->visit(receiver);
+        take(*batch);
         queue->give_back(std::move(batch), max_spare_bytes_);
       }
     }
@@ -52,13 +52,12 @@ class Mailbox {
   void run_posted();
 
   // --- sleeping
-  // Returns false if a batch is waiting. Otherwise the next batch makes wake_descriptor() readable.
+  // Returns false if a batch is waiting. Otherwise the next batch calls wake(), unless end_sleep() comes first.
   bool begin_sleep();
   void end_sleep() { asleep_.store(false, std::memory_order_relaxed); }
   int wake_descriptor() const { return wake_descriptor_; }
-  // Makes wake_descriptor() readable until clear_wake(). Any thread.
+  // Any thread. Nobody reads wake_descriptor(), which saves a system call, so it has to be watched edge-triggered.
   void wake();
-  void clear_wake();
 
  private:
   struct HeldBatch {

@@ -13,6 +13,7 @@
 #include "server/client/audit_log.h"
 #include "server/client/client_mistakes.h"
 #include "server/client/connected_hosts.h"
+#include "server/client/connection_placement.h"
 #include "server/client/pubsub/subscriber_census.h"
 #include "server/memory/client_buffers.h"
 #include "server/memory/memory_ledger.h"
@@ -28,7 +29,8 @@ class RemoteSubscribers;
 
 class SharedClientState {
  public:
-  SharedClientState(Node* node, unsigned workers) : node_(node), hosts_(workers), mailboxes_(workers) {}
+  SharedClientState(Node* node, unsigned workers)
+      : node_(node), hosts_(workers), mailboxes_(workers), placement_(workers) {}
 
   // Client code only passes it on to commands (Call::node).
   Node* node() const { return node_; }
@@ -41,6 +43,7 @@ class SharedClientState {
   // nullptr on a single node. Only worker 0 may call it.
   RemoteSubscribers* remote_subscribers() const { return remote_subscribers_; }
   void set_remote_subscribers(RemoteSubscribers& relay) { remote_subscribers_ = &relay; }
+  ConnectionPlacement& placement() { return placement_; }
   SubscriberCensus& subscriber_census() { return subscriber_census_; }
   acl::DenialLog& denials() { return denials_; }
   AuditLog& audit() { return audit_; }
@@ -90,6 +93,7 @@ class SharedClientState {
   Node* const node_;
   std::vector<ClientHost*> hosts_;
   std::vector<Mailbox*> mailboxes_;
+  ConnectionPlacement placement_;
   RemoteSubscribers* remote_subscribers_ = nullptr;
   SubscriberCensus subscriber_census_;
   acl::DenialLog denials_;

@@ -28,8 +28,8 @@ void leave_room_for_splits(rlim_t wanted, rlimit limit) {
 
 uint32_t clients_possible(const Settings& settings, size_t open_shards) {
   const uint64_t links = settings.cluster ? settings.cluster->all.size() : 0;
-  const uint64_t reserved =
-      kForTheNode + links + (kPerWorker + kReservedClients) * settings.io_threads + kPerShard * open_shards;
+  const uint64_t per_worker = kPerWorker + kReservedClients + (settings.io_threads > 1 ? kClientsInTransit : 0);
+  const uint64_t reserved = kForTheNode + links + per_worker * settings.io_threads + kPerShard * open_shards;
   const rlim_t wanted = reserved + settings.max_clients;
   rlimit limit{};
   if (getrlimit(RLIMIT_NOFILE, &limit) != 0) return settings.max_clients;

@@ -10,6 +10,8 @@ namespace capstan {
 
 // The connections that each worker takes beyond maxclients, for administrators and probes.
 inline constexpr size_t kReservedClients = 16;
+// The most connections that are on their way to a worker from the workers that have accepted them.
+inline constexpr size_t kClientsInTransit = 16;
 
 // Raises the process's limit of descriptors as far as settings.max_clients needs and the system lets it; returns the
 // number of clients that fit, at most max_clients. Any thread.

@@ -6,6 +6,7 @@ void Batch::clear() {
   kinds_.clear();
   commands_.clear();
   lengths_.clear();
+  tasks_.clear();
   replies_.clear();
   actions_.clear();
   bytes_.clear();
@@ -13,7 +14,7 @@ void Batch::clear() {
 
 size_t Batch::capacity_bytes() const {
   const auto sum = [](const auto&... parts) { return ((parts.capacity() * sizeof(parts[0])) + ...); };
-  return sum(kinds_, commands_, lengths_, replies_, actions_, bytes_, scratch_);
+  return sum(kinds_, commands_, lengths_, tasks_, replies_, actions_, bytes_, scratch_);
 }
 
 void Batch::add_command(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
@@ -24,6 +25,11 @@ void Batch::add_command(const ForwardedCommand& command, std::span<const std::st
     lengths_.push_back(static_cast<uint32_t>(argument.size()));
     bytes_.append(argument);
   }
+}
+
+void Batch::add_task(std::unique_ptr<Task> task) {
+  kinds_.push_back(Kind::kTask);
+  tasks_.push_back(std::move(task));
 }
 
 void Batch::add_reply(const ReplyAddress& to, std::string_view bytes, uint64_t weight) {

@@ -10,6 +10,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "server/execution/task.h"
@@ -41,20 +42,46 @@ class Batch {
   size_t capacity_bytes() const;
 
   void add_command(const ForwardedCommand& command, std::span<const std::string_view> arguments);
+  // For a shard of the receiver.
+  void add_task(std::unique_ptr<Task> task);
   void add_reply(const ReplyAddress& to, std::string_view bytes, uint64_t weight);
   void add_action(Action action);
 
-  // Calls the receiver's methods in the order of the adds: command(const ForwardedCommand&, arguments), reply(const
-  // ForwardedReply&, bytes), action(Action&).
-  template <typename Receiver>
-  void visit(Receiver&& receiver);
+  // The commands and tasks among its messages.
+  size_t requests() const { return commands_.size() + tasks_.size(); }
+
+  // A position in the messages, which come in the order in which they were added.
+  class Reader {
+   public:
+    explicit Reader(Batch& batch) : batch_(batch) {}
+    bool is_done() const { return message_ == batch_.kinds_.size(); }
+    // Passes up to `most` messages to the receiver's methods: command(const ForwardedCommand&, arguments),
+    // task(std::unique_ptr<Task>&), reply(const ForwardedReply&, bytes) and action(Action&).
+    template <typename Receiver>
+    void visit(Receiver&& receiver, size_t most = SIZE_MAX);
+
+   private:
+    std::string_view take_bytes(size_t size) {
+      return {batch_.bytes_.data() + std::exchange(byte_, byte_ + size), size};
+    }
+
+    Batch& batch_;
+    size_t message_ = 0;
+    size_t command_ = 0;
+    size_t length_ = 0;
+    size_t task_ = 0;
+    size_t reply_ = 0;
+    size_t action_ = 0;
+    size_t byte_ = 0;
+  };
 
  private:
-  enum class Kind : uint8_t { kCommand, kReply, kAction };
+  enum class Kind : uint8_t { kCommand, kTask, kReply, kAction };
 
   std::vector<Kind> kinds_;
   std::vector<ForwardedCommand> commands_;
   std::vector<uint32_t> lengths_;  // of the commands' arguments
+  std::vector<std::unique_ptr<Task>> tasks_;
   std::vector<ForwardedReply> replies_;
   std::vector<Action> actions_;
   std::string bytes_;
@@ -111,26 +138,27 @@ class BatchQueue {
 };
 
 template <typename Receiver>
-void Batch::visit(Receiver&& receiver) {
-  size_t command = 0, reply = 0, action = 0, length = 0, at = 0;
-  const std::string_view bytes = bytes_;
-  for (const Kind kind : kinds_) {
-    switch (kind) {
+void Batch::Reader::visit(Receiver&& receiver, size_t most) {
+  for (; most > 0 && !is_done(); --most) {
+    switch (batch_.kinds_[message_++]) {
       case Kind::kCommand: {
-        scratch_.clear();
-        for (uint32_t i = 0; i < commands_[command].arguments; ++i) {
-          scratch_.push_back(bytes.substr(at, lengths_[length]));
-          at += lengths_[length++];
-        }
-        receiver.command(commands_[command++], std::span<const std::string_view>(scratch_));
+        const ForwardedCommand& command = batch_.commands_[command_++];
+        std::vector<std::string_view>& arguments = batch_.scratch_;
+        arguments.resize(command.arguments);
+        for (std::string_view& argument : arguments) argument = take_bytes(batch_.lengths_[length_++]);
+        receiver.command(command, std::span<const std::string_view>(arguments));
         break;
       }
-      case Kind::kReply:
-        receiver.reply(replies_[reply], bytes.substr(at, replies_[reply].bytes));
-        at += replies_[reply++].bytes;
+      case Kind::kTask:
+        receiver.task(batch_.tasks_[task_++]);
         break;
+      case Kind::kReply: {
+        const ForwardedReply& reply = batch_.replies_[reply_++];
+        receiver.reply(reply, take_bytes(reply.bytes));
+        break;
+      }
       case Kind::kAction:
-        receiver.action(actions_[action++]);
+        receiver.action(batch_.actions_[action_++]);
         break;
     }
   }

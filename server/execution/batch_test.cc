@@ -20,6 +20,7 @@ struct Recorder {
   void reply(const ForwardedReply& reply, std::string_view bytes) {
     seen.push_back("reply " + std::to_string(reply.to.place) + " " + std::string(bytes));
   }
+  void task(std::unique_ptr<Task>& task) { seen.push_back("task " + std::to_string(task->shard)); }
   void action(Action&) { seen.push_back("action"); }
 };
 
@@ -41,10 +42,19 @@ BOOST_AUTO_TEST_CASE(everything_comes_out_in_the_order_it_went_in) {
     batch.add_action([] {});
     batch.add_reply({.place = 8}, "", 0);
     batch.add_command(for_shard(4), ping);
+    auto task = std::make_unique<Task>();
+    task->shard = 5;
+    batch.add_task(std::move(task));
+    BOOST_TEST(batch.requests() == 3U);
     Recorder recorder;
-    batch.visit(recorder);
-    const std::vector<std::string> expected = {"command 3 set k ", "reply 7 +OK\r\n", "action", "reply 8 ",
-                                               "command 4 ping"};
+    for (Batch::Reader reader(batch); !reader.is_done();) {
+      Recorder preview;
+      Batch::Reader(reader).visit(preview, 4);
+      reader.visit(recorder, 4);
+      BOOST_TEST(preview.seen.back() == recorder.seen.back());
+    }
+    const std::vector<std::string> expected = {"command 3 set k ", "reply 7 +OK\r\n", "action",
+                                               "reply 8 ",         "command 4 ping",  "task 5"};
     BOOST_CHECK_EQUAL_COLLECTIONS(recorder.seen.begin(), recorder.seen.end(), expected.begin(), expected.end());
     batch.clear();
     BOOST_CHECK(batch.empty());
@@ -99,6 +109,7 @@ BOOST_AUTO_TEST_CASE(two_threads_hand_over_everything_once_and_in_order) {
     bool ordered = true;
     void command(const ForwardedCommand&, std::span<const std::string_view>) {}
     void reply(const ForwardedReply& reply, std::string_view) { ordered &= reply.to.place == next++; }
+    void task(std::unique_ptr<Task>&) {}
     void action(Action&) {}
   } counter;
   while (counter.next < kReplies) {
@@ -107,7 +118,7 @@ BOOST_AUTO_TEST_CASE(two_threads_hand_over_everything_once_and_in_order) {
       std::this_thread::yield();
       continue;
     }
-    batch->visit(counter);
+    Batch::Reader(*batch).visit(counter);
     queue.give_back(std::move(batch));
   }
   producer.join();

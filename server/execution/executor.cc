@@ -11,7 +11,6 @@
 #include "server/execution/task_size.h"
 #include "server/execution/task_tracing.h"
 #include "server/execution/transactions/transaction_manager.h"
-#include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/eviction/evictor.h"
@@ -124,12 +123,9 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   resp::Writer writer = command.reply_writer(scratch_);
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, command.options, writer, &state);
   call.reply_route = kThroughTask | kToOtherWorker;
-  Stopwatch watch;
   CommandResult result = run(shard, call, command.consistency, command.reply_to.client);
   if (!result.replied()) return proceed(as_task(), std::move(result), {});
   host_.sink.note_evaluated(command.shard, command.reply_to.client, scratch_.view());
-  host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
-                     command.reply_to.worker);
   if (result.outcome == TaskOutcome::kHeld)
     return hold(shard, command, command.consistency, scratch_.view(), std::move(result));
   host_.sink.deliver(command.reply_to, scratch_.view(), shard.keys_in(command.database));

@@ -31,6 +31,7 @@ namespace {
 event_base* new_event_base() {
   event_config* const config = event_config_new();
   event_config_set_flag(config, EVENT_BASE_FLAG_NOLOCK);
+  event_config_require_features(config, EV_FEATURE_ET);
   event_base* const base = event_base_new_with_config(config);
   event_config_free(config);
   CHECK(base != nullptr);
@@ -53,7 +54,9 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings, const Shar
       copy_installer_(std::make_unique<CopyInstaller>()) {
   host_.turn().set_active_protocol(node.active_protocol());
   if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(*publication_relay_);
-  wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
+  wake_event_ = event_new(
+      base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST | EV_ET, [](evutil_socket_t, short, void*) {},
+      nullptr);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
 }
 
@@ -139,8 +142,6 @@ int64_t Worker::next_deadline() {
   const int64_t step = std::clamp<int64_t>(shards, 2, 16) * consensus::kMillisecond / 4;
   return (deadline / step + 1) * step;
 }
-
-void Worker::on_wake(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->host_.mailbox().clear_wake(); }
 
 void Worker::on_tick(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->tick(); }
 

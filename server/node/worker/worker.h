@@ -113,7 +113,6 @@ class Worker {
     Callback done;
   };
 
-  static void on_wake(evutil_socket_t, short, void* self);
   static void on_tick(evutil_socket_t, short, void* self);
   Worker& worker_at(unsigned index);
   // Writes and, if need be, syncs the journal. False: replies of this turn have to wait for a sync.

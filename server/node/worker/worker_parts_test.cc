@@ -31,6 +31,7 @@ struct TwoMailboxes {
   struct Receiver {
     void command(const ForwardedCommand&, std::span<const std::string_view>) { BOOST_FAIL("unexpected command"); }
     void reply(const ForwardedReply&, std::string_view) { BOOST_FAIL("unexpected reply"); }
+    void task(std::unique_ptr<Task>&) { BOOST_FAIL("unexpected task"); }
     void action(Action& action) { action(); }
   };
 
@@ -39,7 +40,7 @@ struct TwoMailboxes {
     sender.send(written, needs_sync);
   }
   const std::vector<int>& received() {
-    receiver.receive(Receiver());
+    receiver.receive([](Batch& batch) { Batch::Reader(batch).visit(Receiver()); });
     return numbers;
   }
   bool woken() const {
@@ -250,8 +251,6 @@ BOOST_FIXTURE_TEST_CASE(a_batch_prevents_sleep_or_wakes_the_receiver, TwoMailbox
   BOOST_TEST(receiver.begin_sleep());
   send_number(2);
   BOOST_TEST(woken());
-  receiver.clear_wake();
-  BOOST_TEST(!woken());
 }
 
 // ---- ClientSet
