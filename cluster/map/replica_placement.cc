@@ -80,7 +80,7 @@ Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& poli
     return (is_named || is_in_zone(node, policy.leader_zone)) && may_vote(node, policy);
   };
   if (policy.leader_zone.empty() || std::any_of(nodes.begin(), nodes.end(), may_lead)) return {};
-  return Error{ErrorCode::kInvalid, "no voter is in leader-zone " + policy.leader_zone + ", or has that name"};
+  return Error{ErrorCode::kInvalid, "leader-zone " + policy.leader_zone + " is neither a voter nor the zone of one"};
 }
 
 std::vector<unsigned> nearest_first(const Nodes& nodes, const std::vector<std::string>& names) {

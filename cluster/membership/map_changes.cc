@@ -245,6 +245,10 @@ Result<> rebalance(ClusterMap& map, const IsUp& is_up) {
 
 Result<> set_settings(ClusterMap& map, const std::map<std::string, std::string>& values, const IsUp& is_up) {
   constexpr size_t kMaxValueBytes = 64 << 10;
+  // The nodes of the leader zone may have left. That is no reason to refuse a change of another setting.
+  const Result<PlacementPolicy> before = policy_of(map);
+  const bool keeps_empty_zone =
+      before && !check_zones(staying_nodes(map), *before) && !values.contains(std::string(kLeaderZoneSetting));
   bool places = false;
   for (const auto& [name, value] : values) {
     if (value.size() > kMaxValueBytes) return Error{ErrorCode::kInvalid, "a value may have at most 64 KiB"};
@@ -252,8 +256,9 @@ Result<> set_settings(ClusterMap& map, const std::map<std::string, std::string>&
     places |= PlacementPolicy::has_setting(name);
   }
   if (!places) return {};
-  const Result<PlacementPolicy> policy = policy_of(map);
+  Result<PlacementPolicy> policy = policy_of(map);
   if (!policy) return policy.error();
+  if (keeps_empty_zone) policy->leader_zone.clear();
   if (Result<> known = check_zones(staying_nodes(map), *policy); !known) return known;
   return rebalance(map, is_up);
 }

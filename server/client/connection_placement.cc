@@ -16,10 +16,12 @@ unsigned ConnectionPlacement::choose(unsigned acceptor, std::span<const unsigned
   const double owner_weight = std::max(1.0, others_per_owner * others_per_owner);
   const auto rank = [&](unsigned worker) {
     const uint32_t in_transit = workers_[worker].in_transit.load(std::memory_order_relaxed);
-    const double connections = workers_[worker].open.load(std::memory_order_relaxed) + in_transit;
+    const uint32_t connections = workers_[worker].open.load(std::memory_order_relaxed) + in_transit;
     const bool is_owner = std::ranges::binary_search(owners, worker);
     const bool is_full = worker != acceptor && in_transit >= kClientsInTransit;
-    return std::tuple(is_full, connections * (is_owner ? owner_weight : 1.0), !is_owner, worker != acceptor);
+    const bool is_idle_owner = is_owner && connections == 0;
+    const double load_with_it = (connections + 1.0) * (is_owner ? owner_weight : 1.0);
+    return std::tuple(is_full, !is_idle_owner, load_with_it, !is_owner, worker != acceptor);
   };
   const unsigned best = std::ranges::min(std::views::iota(0U, static_cast<unsigned>(workers_.size())), {}, rank);
   if (best == acceptor || workers_[best].in_transit.fetch_add(1, std::memory_order_relaxed) < kClientsInTransit)

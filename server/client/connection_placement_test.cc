@@ -43,6 +43,7 @@ BOOST_AUTO_TEST_CASE(the_more_other_workers_there_are_the_fewer_connections_an_o
   BOOST_TEST(place(1, {0}, 48) == Counts({48}));
   BOOST_TEST(place(2, {0}, 48) == Counts({24, 24}));
   BOOST_TEST(place(3, {0}, 45) == Counts({5, 20, 20}));
+  BOOST_TEST(place(4, {0}, 49) == Counts({1, 16, 16, 16}));
   BOOST_TEST(place(4, {0}, 56) == Counts({2, 18, 18, 18}));
   BOOST_TEST(place(4, {0, 1, 2, 3}, 48) == Counts({12, 12, 12, 12}));
   BOOST_TEST(place(8, {0, 1}, 112) == Counts({2, 2, 18, 18, 18, 18, 18, 18}));

@@ -283,7 +283,7 @@ def test_two_data_centres(context):
 
     wait_for(lambda: leaders() == {"n2"}, "the preferred zone leads", MOVE_DEADLINE_S, 0.1)
     fill(cluster, "n4")
-    refuses(cluster["n1"], "no voter is in leader-zone", "CONFIG", "SET", "voter-dcs", "west")
+    refuses(cluster["n1"], "is neither a voter nor the zone of one", "CONFIG", "SET", "voter-dcs", "west")
     cluster.retry("n3", "CAPSTAN", "CONFIG", "SET", "replicas", "east 2 west 2",
                   "voter-dcs", "west", "leader-zone", "")
     assert all(sorted(shard["voters"]) == ["n3", "n4"] for shard in cluster.wait_for_moves())

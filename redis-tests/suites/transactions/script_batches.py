@@ -1,6 +1,7 @@
 """Scripts on the same keys in several shards share their commits. The keys b, c, d and a are in shards 0 to 3."""
 
 import contextlib
+import itertools
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.clients.transactions import SHARDED, kill_script, wait_until_locked
@@ -116,6 +117,38 @@ def test_a_queue_that_is_longer_than_the_timeout_moves_without_errors(context):
     assert set(replies) == set(range(1, 121)), [reply for reply in replies if not isinstance(reply, int)]
 
 
+def test_scripts_on_a_hot_key_that_they_do_not_declare_share_their_commits(context):
+    """One at a time, with three commits each, the last of 60 would start after more than the timeout."""
+    cluster = distant_cluster(context, 20, {"strong-timeout": 4000})
+    undeclared = ("EVAL", "redis.call('incr', 'b') return redis.call('incr', 'a')", 0)
+    replies = run_clients(cluster.nodes, 60, lambda client: [client.call(*undeclared).value for _ in range(2)])
+    assert set(replies) == set(range(1, 121)), [reply for reply in replies if not isinstance(reply, int)]
+
+
+def test_scripts_with_different_coordinators_take_turns_at_a_hot_key(context):
+    cluster = distant_cluster(context, 5)
+    script = ("EVAL", "redis.call('incr', KEYS[1]) return redis.call('incr', KEYS[2])", 2)
+    numbers = itertools.count()
+
+    def work(client):
+        number = next(numbers)
+        own_key = f"{{{'bcd'[number // 3 % 3]}}}{number}"
+        return [client.call(*script, own_key, "a").value for _ in range(3)]
+
+    replies = run_clients(cluster.nodes, 150, work)
+    assert set(replies) == set(range(1, 451)), [reply for reply in replies if not isinstance(reply, int)]
+
+
+def test_the_named_leader_may_leave(context):
+    cluster = context.cluster(4, DIRECTIVES)
+    node = cluster["n1"]
+    assert not node.call("CAPSTAN", "CONFIG", "SET", "leader-zone", "n4").is_error
+    report(context, node, "leave", "n4")
+    assert not node.call("CAPSTAN", "CONFIG", "SET", "replicas", 3).is_error
+    assert node.call("CAPSTAN", "CONFIG", "SET", "leader-zone", "n9").is_error
+    assert cluster.retry("n1", *COUNT) == 1
+
+
 def test_every_script_runs_once_while_leaders_are_killed(context):
     cluster = distant_cluster(context, 10)
     for key in "ba":
@@ -164,9 +197,10 @@ def test_status_advises_one_leader_which_ends_the_round_trips(context):
     round_trips = figure(cluster, "transaction_script_round_trips")
     assert not any(reply.is_error for reply in load())
     assert figure(cluster, "transaction_script_round_trips") == round_trips
+    assert not advice()
 
     leader.kill()
     assert cluster.retry(cluster.others(leader)[0].name, *COUNT) > 0
     cluster.start()
     wait_for(leads_all, "the leaderships return", 2 * DEADLINE_S)
-    assert b"has that name" in node.call("CAPSTAN", "CONFIG", "SET", "leader-zone", "n9").value
+    assert b"neither a voter" in node.call("CAPSTAN", "CONFIG", "SET", "leader-zone", "n9").value

@@ -10,9 +10,20 @@
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/transaction_mutant.h"
+#include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
+namespace {
+
+void note_keys(const Call& call, SpanningRequest& request) {
+  request.last_call_keys.clear();
+  for_each_key(*call.spec, call.args, [&](size_t i) {
+    request.last_call_keys.emplace_back(call.selected_database(), call.args[i], (call.spec->flags & kWrite) != 0);
+  });
+}
+
+}  // namespace
 
 bool is_nothing_found(std::string_view reply) { return reply == "*-1\r\n" || reply == "$-1\r\n" || reply == "_\r\n"; }
 
@@ -77,6 +88,7 @@ bool RequestProgram::remember_ids(std::span<const std::unique_ptr<SpanningReques
 bool RequestProgram::run_alone(SpanningRequest& request) {
   const Task& task = *request.task;
   const RequestIdentity identity = request_identity(task);
+  alone_ = &request;
   if (task.spanning->conversions == 1) converted_ = &request;
   if (identity.id != nullptr) {
     const std::optional<bool> fresh = is_new(request, identity);
@@ -318,6 +330,7 @@ void RequestProgram::collect_events(uint32_t position) {
 
 // Any outcome but kDone stops the script.
 Outcome RequestProgram::call_from_script(PausingScript& script, Call& call, uint32_t position) {
+  if (!header_.is_run) note_keys(call, started_ != nullptr ? *started_ : *alone_);
   if (!scripts_.may_call(call)) host_.retry();
   OpenBranch* const home = may_run(*call.spec) ? host_.enter_home() : nullptr;
   if (home == nullptr) return Outcome::kWait;

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "base/hash.h"
 #include "server/execution/executor_host.h"
 #include "server/execution/task.h"
 #include "server/scripting/script_memory.h"
@@ -29,8 +30,11 @@ inline bool needs_rounds(const CommandSpec& spec, Router::Words words, const Rou
 }
 
 struct SpanningRequest {
-  // A key that the request names.
   struct KeyUse {
+    KeyUse(Database database, std::string_view name, bool is_written)
+        : hash(mix64(hash64(name), database)), writes(is_written) {}
+    bool operator==(const KeyUse&) const = default;
+
     uint64_t hash;
     bool writes;
   };
@@ -47,12 +51,13 @@ struct SpanningRequest {
   int64_t extended_at_ms = 0;  // monotonic
 
   // --- for scheduling
-  std::vector<KeyUse> keys;
-  std::vector<ShardId> shards;  // of these keys, ascending; empty for a run
+  std::vector<KeyUse> keys;     // those that it names, and those at which its scripts have lost a conflict
+  std::vector<ShardId> shards;  // of the keys that it names, ascending; empty for a run
   bool writes = false;
   bool has_scripts = false;  // that run at the home
   size_t weight = 0;         // see batch_weight()
   bool may_batch = false;
+  unsigned conflicts = 0;         // attempts that it has lost since a script last committed on its keys
   bool has_large_script = false;  // an attempt has lacked memory; such requests run one at a time
   bool awaits_turn = false;       // the attempt was aborted because its replies outgrew its turn
   scripting::ScriptClaim script_claim;
@@ -65,8 +70,9 @@ struct SpanningRequest {
   // that the transaction can be evaluated again under its locks.
   unsigned torn_reads = 0;
   // Of the last attempt.
-  bool is_left_out = false;  // its batch had taken too long to start it
-  bool was_killed = false;   // by SCRIPT KILL or FUNCTION KILL
+  std::vector<KeyUse> last_call_keys;  // of a script
+  bool is_left_out = false;            // its batch had taken too long to start it
+  bool was_killed = false;             // by SCRIPT KILL or FUNCTION KILL
   Remembered result;
 };
 

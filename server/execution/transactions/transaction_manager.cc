@@ -23,7 +23,6 @@ constexpr size_t kMaxRunningScripts = 32;
 // Replies of the worker's own shards come at once, and lead to further requests.
 constexpr size_t kMaxRepliesPerTurn = 1024;
 constexpr int64_t kCheckIntervalMs = 50;
-constexpr unsigned kAttemptsInBatches = 3;
 // Weak writes ignore locks. After so many, a request runs in one step, or it might never end.
 constexpr unsigned kMaxDisturbances = 2;
 
@@ -295,32 +294,39 @@ void TransactionManager::note_run_progress(Running& running) {
     postpone_deadlines(running.attempt->requests(), took_ms);
 }
 
-// Scripts on the same keys run one after the other. Their queue may be longer than a timeout, and still move.
+// Scripts on the same keys run one after the other. Their queue may be longer than a timeout, and still move. Those
+// that have lost conflicts may share their commits again, because this worker has had its turn with the keys.
 void TransactionManager::note_script_progress(const TransactionAttempt& attempt) {
   const Coordinator& coordinator = attempt.coordinator();
+  if (!attempt.requests()[0]->has_scripts || coordinator.header().is_run || !coordinator.has_decider()) return;
   const int64_t took_ms = host_.turn.monotonic_now_ms() - attempt.started_ms();
-  if (!attempt.requests()[0]->has_scripts || coordinator.header().is_run || !coordinator.has_decider() ||
-      took_ms < kCheckIntervalMs) {
-    return;
-  }
-  postpone_deadlines(attempt.requests(), took_ms, [](const Task& task) {
-    return task.consistency.has_default_timeout && !task.deadline.is_short();
+  for_each_on_same_keys(attempt.requests(), [&](SpanningRequest& request) {
+    request.conflicts = 0;
+    Task& task = *request.task;
+    if (took_ms >= kCheckIntervalMs && task.consistency.has_default_timeout && !task.deadline.is_short())
+      postpone_deadline(task, took_ms);
   });
 }
 
 // The requests that wait for the attempt's keys have waited for its work as well.
-void TransactionManager::postpone_deadlines(const Requests& attempted, int64_t more_ms, bool (*may_wait)(const Task&)) {
-  const auto postpone = [&](Task& task) {
-    if (may_wait == nullptr || may_wait(task)) timeouts_.postpone(task, std::min(more_ms, timeouts_.stalled_ms(task)));
-  };
+void TransactionManager::postpone_deadlines(const Requests& attempted, int64_t more_ms) {
+  for_each_on_same_keys(attempted, [&](SpanningRequest& request) { postpone_deadline(*request.task, more_ms); });
+}
+
+void TransactionManager::postpone_deadline(Task& task, int64_t more_ms) {
+  timeouts_.postpone(task, std::min(more_ms, timeouts_.stalled_ms(task)));
+}
+
+// Visits the attempted requests, and those that wait for one of their keys.
+void TransactionManager::for_each_on_same_keys(const Requests& attempted,
+                                               absl::FunctionRef<void(SpanningRequest&)> visit) {
   absl::flat_hash_set<uint64_t> keys;
   for (const auto& request : attempted) {
-    postpone(*request->task);
+    visit(*request);
     for (const SpanningRequest::KeyUse& key : request->keys) keys.insert(key.hash);
   }
   for (const auto& request : queue_.waiting()) {
-    if (std::ranges::any_of(request->keys, [&](const auto& key) { return keys.contains(key.hash); }))
-      postpone(*request->task);
+    if (std::ranges::any_of(request->keys, [&](const auto& key) { return keys.contains(key.hash); })) visit(*request);
   }
 }
 
@@ -415,7 +421,9 @@ void TransactionManager::retry(std::unique_ptr<SpanningRequest> request) {
   ++host_.turn.figures()["transaction_retries"];
   if (timeouts_.lock_time_left_ms(*request->task) < 0) return fail(std::move(request), kNoLocksError);
   request->not_before_ms = now_ms + (int64_t{1} << std::min(request->attempts, kMaxDoublings));
-  request->may_batch &= ++request->attempts < kAttemptsInBatches;
+  ++request->attempts;
+  ++request->conflicts;
+  add_contended_keys(*request);
   queue_.add(std::move(request));
 }
 

@@ -67,7 +67,9 @@ class TransactionManager {
   bool needs_turn(const Task& task, const Coordinator& coordinator);
   void note_script_progress(const TransactionAttempt& attempt);
   // Without `may_wait`, all requests may.
-  void postpone_deadlines(const Requests& attempted, int64_t more_ms, bool (*may_wait)(const Task&) = nullptr);
+  void postpone_deadlines(const Requests& attempted, int64_t more_ms);
+  void postpone_deadline(Task& task, int64_t more_ms);
+  void for_each_on_same_keys(const Requests& attempted, absl::FunctionRef<void(SpanningRequest&)> visit);
   void announce_decision(const Requests& runs);
   void return_stuck_runs(int64_t now_ms);
   void retry(std::unique_ptr<SpanningRequest> request);

@@ -1,6 +1,7 @@
 #include "server/execution/transactions/transaction_queue.h"
 
 #include <algorithm>
+#include <ranges>
 
 #include "server/execution/forwarding/forwarding.h"
 #include "server/table/key_positions.h"
@@ -14,9 +15,15 @@ constexpr size_t kMaxBatchBytes = size_t{1} << 20;
 // The scripts of a batch take their rounds one after the other.
 bool takes_own_rounds(const SpanningRequest& request) { return request.has_scripts && !request.task->is_run(); }
 
+// One request that finds its keys locked makes its whole batch fail, so they then try one by one.
+bool goes_in_batches(const SpanningRequest& request) {
+  constexpr unsigned kConflictsInBatches = 3;
+  return request.may_batch && request.conflicts < kConflictsInBatches;
+}
+
 bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& batch) {
   const SpanningRequest& first = *batch.requests[0];
-  return first.may_batch && first.task->shard == request.task->shard && first.writes == request.writes &&
+  return goes_in_batches(first) && first.task->shard == request.task->shard && first.writes == request.writes &&
          first.task->is_run() == request.task->is_run() && first.has_scripts == request.has_scripts &&
          (takes_own_rounds(request) || first.shards == request.shards) && batch.requests.size() < kMaxBatchRequests &&
          batch.bytes + request.weight <= kMaxBatchBytes;
@@ -24,7 +31,7 @@ bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& b
 
 // Reads need no commit, and scripts at the home may take long.
 bool shares_commits(const SpanningRequest& request) {
-  return request.task->is_run() && request.may_batch && request.writes && !request.has_scripts;
+  return request.task->is_run() && goes_in_batches(request) && request.writes && !request.has_scripts;
 }
 
 }  // namespace
@@ -46,7 +53,7 @@ size_t batch_weight(const Task& task, const Router& router) {
 void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   const Task& task = *request.task;
   const auto add_key = [&](Database database, std::string_view name, bool writes) {
-    request.keys.push_back({mix64(hash64(name), database), writes});
+    request.keys.emplace_back(database, name, writes);
     if (!task.is_run()) request.shards.push_back(router.shard_of(name));
   };
   const Consistency& consistency = task.consistency;
@@ -72,6 +79,13 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   request.shards.erase(std::unique(request.shards.begin(), request.shards.end()), request.shards.end());
 }
 
+void add_contended_keys(SpanningRequest& request) {
+  constexpr size_t kMostNewKeys = 4;
+  for (const SpanningRequest::KeyUse& key : request.last_call_keys | std::views::take(kMostNewKeys)) {
+    if (!std::ranges::contains(request.keys, key)) request.keys.push_back(key);
+  }
+}
+
 void TransactionQueue::add(std::unique_ptr<SpanningRequest> request) {
   next_start_ms_ = std::min(next_start_ms_, request->not_before_ms);
   const auto is_older = [&request](const auto& other) { return other->age < request->age; };
@@ -93,7 +107,7 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
     }
     // A script joins only a batch that it would otherwise wait for.
     auto batch = std::ranges::find_if(batches, [&](const Batch& each) {
-      return request.may_batch && fits_batch(request, each) &&
+      return goes_in_batches(request) && fits_batch(request, each) &&
              (!takes_own_rounds(request) || (conflicts(request, std::nullopt) && !conflicts(request, each.number)));
     });
     const bool joins = batch != batches.end();

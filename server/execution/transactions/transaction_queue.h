@@ -23,6 +23,9 @@ namespace capstan {
 size_t batch_weight(const Task& task, const Router& router);
 // Fills in the request's fields for scheduling from its task.
 void describe_for_scheduling(SpanningRequest& request, const Router& router);
+// After a lost attempt. A script may use keys that it has not declared, so those of its last call count from now on.
+// Precondition: the request's keys are not in use.
+void add_contended_keys(SpanningRequest& request);
 
 class TransactionQueue {
  public:

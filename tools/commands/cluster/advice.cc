@@ -1,5 +1,6 @@
 #include "tools/commands/cluster/advice.h"
 
+#include <algorithm>
 #include <map>
 
 #include "tools/commands/cluster/health_report.h"
@@ -58,12 +59,13 @@ void add_order_advice(const Json& samples, Json& entries) {
 
 }  // namespace
 
-Json fetch_advice(ServerConnection& server, bool is_cluster) {
+Json fetch_advice(ServerConnection& server, bool is_cluster, const Json& shards) {
   Json entries = optional_survey(server, {"CAPSTAN", "HEALTH", "ADVICE"});
   if (!is_cluster) return entries;
   const Json samples = optional_survey(server, {"CAPSTAN", "HISTORY", "60"});
   add_order_advice(samples, entries);
-  add_leader_advice(samples, entries);
+  const auto has_other_leader = [&shards](const Json& shard) { return shard.at("leader") != shards[0].at("leader"); };
+  if (std::ranges::any_of(shards, has_other_leader)) add_leader_advice(samples, entries);
   return entries;
 }
 

@@ -7,8 +7,8 @@
 namespace capstan::tools {
 
 // Returns entries with `nodes`, `message` and `remedy`. Returns none if the server lacks CAPSTAN HISTORY, or the user
-// lacks the permission.
-Json fetch_advice(ServerConnection& server, bool is_cluster);
+// lacks the permission. `shards` has the rows of CAPSTAN SHARDS.
+Json fetch_advice(ServerConnection& server, bool is_cluster, const Json& shards);
 std::string advice_text(const Json& entries);
 
 }  // namespace capstan::tools

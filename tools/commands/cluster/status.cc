@@ -175,7 +175,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
     ok = !is_strict || (has_all_reports && !is_basic);
   }
   // A silent node would delay one more survey, and may itself be the reason why connections wait.
-  const Json advice = !is_basic && has_all_reports ? fetch_advice(server, !nodes.empty()) : Json::array();
+  const Json advice = !is_basic && has_all_reports ? fetch_advice(server, !nodes.empty(), shards) : Json::array();
   text += advice_text(advice);
   return {ok,
           {{"nodes", nodes},

@@ -25,9 +25,9 @@ std::string_view remedy_for(RequestKind kind) {
       return "Give all keys of the transaction, also the watched ones, one {hash tag}, or use a pipeline if it need "
              "not be atomic.";
     case RequestKind::kScript:
-      return "A script waits a round trip for each call to another shard, so give all its keys one {hash tag}. In "
-             "BullMQ, drain the queue and rename it to {name}. Otherwise let one node lead all shards: CAPSTAN CONFIG "
-             "SET leader-zone NODE.";
+      return "A script waits a round trip for each call to a shard that another node leads. So give all its keys one "
+             "{hash tag}; in BullMQ, drain the queue and rename it to {name}. Otherwise one node should lead all "
+             "shards: CAPSTAN CONFIG SET leader-zone NODE.";
     case RequestKind::kScriptWithoutKeys:
       return "A script that declares no key starts on shard 0. Declare its keys, and give them one {hash tag}.";
     case RequestKind::kAtomicCommand:
