@@ -48,6 +48,7 @@ PARTS = {
                       "--seconds 3", "--seconds 0.1", 7),
     "transactions": Part("transactions", "", "--seconds 3", "--seconds 0.1", 0.5),
     "nodes": Part("nodes", "--only quota", "--seconds 15", "--seconds 0.2", 7),
+    "workers": Part("workers", "", "--seconds 2", "--seconds 0.1 --keys 2000", 3),
     "regions": Part("regions", "", "", "--seconds 0.1", 1.5),
     "commands": Part("commands", BOTH_PEERS, "", "--only GET,HSET --sizes small", 9.5),
     "footprint": Part("footprint", BOTH_PEERS, "", "", 0.5),

@@ -130,6 +130,19 @@ def more_nodes(records: list[Record]) -> Iterator[Row]:
                **{f"{layout}: % of quota": whole(100 * record["quota_used"]) for layout, record in found.items()}}
 
 
+def more_workers(records: list[Record]) -> Iterator[Row]:
+    def figure(field: str, workers: int, target: str, pipeline: int | None) -> str:
+        return number(mean(record[field] for record in records
+                           if (record["workers"], record["target"], record.get("pipeline")) == (workers, target, pipeline)))
+
+    for target, pipeline in dict.fromkeys((record["target"], record.get("pipeline")) for record in records):
+        if pipeline is not None:
+            yield {"clients of": target, "P": str(pipeline),
+                   **{f"{name}: {threads}, µs": figure(field, workers, target, pipeline)
+                      for workers, name in ((1, "one worker"), (4, "four workers"))
+                      for field, threads in (("busiest_us", "busiest thread"), ("all_us", "all threads"))}}
+
+
 def region_latency(records: list[Record]) -> Iterator[Row]:
     for record in records:
         yield {"layout": record["layout"], "site": record["site"],
@@ -258,6 +271,7 @@ TABLES = {
     "pipelines": Table(pipelines, ("pipelines",)),
     "transactions": Table(transactions, ("transactions",)),
     "more-nodes": Table(more_nodes, ("nodes",)),
+    "more-workers": Table(more_workers, ("workers",)),
     "region-latency": Table(region_latency, ("regions",)),
     "region-traffic": Table(region_traffic, ("regions",)),
     "command-means": Table(command_means, ("commands",)),

@@ -53,6 +53,9 @@ def invented_records():
         "pipelines": [{"row": "shared: SET", "Redis 1.0": 3000, "1 shard": 2000, "4 shards": 1000}],
         "transactions": [{"request": "MULTI", "across": LOAD, "baseline": baseline} for baseline in (LOAD, None)],
         "nodes": [{"layout": layout, "command": "GET", "quota_used": 0.5, **LOAD} for layout in tables.LAYOUTS],
+        "workers": [{"target": "leader", "workers": workers, **figures} for workers in (1, 4)
+                    for figures in ({"pipeline": 16, "busiest_us": 2 / workers, "all_us": 3},
+                                    {"pipeline": 16, "busiest_us": 8 / workers, "all_us": 3}, {"lone_us": 50})],
         "regions": [{"layout": "two-sites", "site": "east", "idle_bytes_per_second": 1000,
                      **dict.fromkeys(tables.LEVELS, {"get_ms": 1, "set_ms": 2, "bytes_per_set": 100})}],
         "commands": [{"setup": setup, "row": row, "size": size, "unit": "bytes", "cost": cost, "references": {"R": 2},
@@ -118,6 +121,7 @@ def test_the_writer(context):
         assert "| GET | 16 | Valkey 2.0 | 1,235 | 6.00 | 1.50 | 1.50 | 2.00 | 2.00 |" in page
         assert "| exceeds | a backup with default options | 2.00 | 5.00 |" in page
         assert "killed for lack of memory" in page
+        assert "| leader | 16 | 4.00 | 3.00 | 1.00 | 3.00 |\n\n" in page
         assert "| one node | 2.00 | 3 | 2 |" in page
         assert "| GET | 9,000 bytes | 16.0 | 2.00 | 8.00 |\n| SET | 10 bytes | 4.00 | 2.00 | 2.00 |\n\n" in page
         before, after = README.split("| old |\n|---|\n| 1 |\n")
