@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Measures what more workers gain for one shard: the CPU time of a node's busiest thread for each request.
 
-A node with a core for each thread can serve no more than a second of that time each second. So the figure is a bound
-on its throughput, and no measured rate. With fewer cores than threads, the kernel's scheduling adds to it.
+Even with a core for each thread, a thread has only a second of CPU time each second. So the figure is a bound on the
+node's throughput, and no measured rate. It includes the wake-ups of threads that wait for work. On two cores there is
+one for almost every request without pipelining, while a saturated thread takes many requests at once.
 
 48 connections send to a single node, and to the leader and a follower of three nodes, at the default level. A lone
 client's latency is the median over its requests, averaged over several connections in turn.
@@ -19,7 +20,6 @@ from collections.abc import Iterator
 import figures
 import servers
 
-KEYS = 100_000
 CONNECTIONS = 48
 PIPELINES = (1, 16)
 LONE_CONNECTIONS = 8
@@ -32,30 +32,30 @@ REQUESTS = {
 }
 
 
-def measure(server: servers.Server, request: str, pipeline: int, seconds: float) -> figures.Record:
+def measure(server: servers.Server, request: str, pipeline: int, options: argparse.Namespace) -> figures.Record:
     before = server.thread_cpu_ns()
-    found = servers.generate(server, "--request", request, "--keys", KEYS, "--clients", CONNECTIONS,
-                             "--pipeline", pipeline, "--seconds", seconds)
+    found = servers.generate(server, "--request", request, "--keys", options.keys, "--clients", CONNECTIONS,
+                             "--pipeline", pipeline, "--seconds", options.seconds)
     used_us = [used_ns / 1000 / found["operations"] for used_ns in (server.thread_cpu_ns() - before).values()]
     return {"busiest_us": max(used_us), "all_us": sum(used_us)}
 
 
-def lone_latency_us(server: servers.Server, seconds: float) -> float:
-    return statistics.mean(servers.generate(server, "--request", REQUESTS["GET"], "--keys", KEYS, "--clients", 1,
-                                            "--seconds", seconds / LONE_CONNECTIONS)["p50_us"]
+def lone_latency_us(server: servers.Server, options: argparse.Namespace) -> float:
+    return statistics.mean(servers.generate(server, "--request", REQUESTS["GET"], "--keys", options.keys, "--clients", 1,
+                                            "--seconds", options.seconds / LONE_CONNECTIONS)["p50_us"]
                            for _ in range(LONE_CONNECTIONS))
 
 
 @contextlib.contextmanager
-def started(target: str, binary: pathlib.Path, workers: int) -> Iterator[servers.Server]:
-    """The node that the clients talk to. All keys of the requests exist."""
+def started(target: str, binary: pathlib.Path, workers: int, keys: int) -> Iterator[servers.Server]:
+    """The node that the clients talk to. Nearly all keys of the requests exist."""
     if target == "one node":
         group = servers.Group(target, [servers.capstan("everysec", "--io-threads", workers, binary=binary)])
     else:
         group = servers.start_cluster(3, "--io-threads", workers, binary=binary)
     try:
         for request in REQUESTS.values():
-            servers.generate(group.front, "--request", request, "--keys", KEYS, "--pipeline", 16, "--requests", 3 * KEYS)
+            servers.generate(group.front, "--request", request, "--keys", keys, "--pipeline", 16, "--requests", 3 * keys)
         leader = group.front.port if target == "one node" else servers.leaders_of(group)[0]
         yield next(member for member in group.members if (member.port == leader) == (target != "follower"))
     finally:
@@ -66,16 +66,16 @@ def measure_all(options: argparse.Namespace) -> Iterator[figures.Record]:
     builds = {"this": options.server, **({"other": options.against} if options.against else {})}
     for target in options.target or TARGETS:
         with contextlib.ExitStack() as stack:
-            nodes = {(build, workers): stack.enter_context(started(target, binary.resolve(), workers))
+            nodes = {(build, workers): stack.enter_context(started(target, binary.resolve(), workers, options.keys))
                      for workers in options.workers or (1, 4) for build, binary in builds.items()}
             for request in options.request or REQUESTS:
                 for pipeline in PIPELINES:
                     for (build, workers), node in nodes.items():
                         yield {"target": target, "request": request, "pipeline": pipeline, "build": build,
-                               "workers": workers, **measure(node, REQUESTS[request], pipeline, options.seconds)}
+                               "workers": workers, **measure(node, REQUESTS[request], pipeline, options)}
             for (build, workers), node in nodes.items():
                 yield {"target": target, "build": build, "workers": workers,
-                       "lone_us": lone_latency_us(node, options.seconds)}
+                       "lone_us": lone_latency_us(node, options)}
 
 
 def table(records: list[figures.Record]) -> Iterator[str]:
@@ -105,6 +105,7 @@ def main() -> None:
     parser.add_argument("--target", action="append", choices=TARGETS, help="repeatable")
     parser.add_argument("--request", action="append", choices=REQUESTS, help="repeatable")
     parser.add_argument("--workers", action="append", type=int, help="repeatable; by default 1 and 4")
+    parser.add_argument("--keys", type=int, default=100_000, help="of each request")
     parser.add_argument("--seconds", type=float, default=2, help="per figure")
     parser.add_argument("--server", type=pathlib.Path, default=servers.CAPSTAN)
     parser.add_argument("--against", type=pathlib.Path, help="another build of the server, measured in turn")
