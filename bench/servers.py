@@ -157,8 +157,8 @@ class Server(Process):
         except (OSError, Closed, ReplyError):  # not listening yet, or loading its data
             return False
 
-    def command(self, *words):
-        with Connection(self.port, timeout=PATIENCE_S) as client:
+    def command(self, *words, timeout=PATIENCE_S):
+        with Connection(self.port, timeout=timeout) as client:
             reply = client.call(*words)
         if reply.is_error:
             raise ReplyError(reply.value.decode(errors="replace"))
@@ -220,14 +220,16 @@ def capstan_cluster(nodes=3, *arguments, **options):
     return group
 
 
-def start_cluster(nodes, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list, round_trip_ms=0):
+def start_cluster(nodes, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list, round_trip_ms=0,
+                  new_limit=lambda: None):
     """A cluster that takes writes, but whose leaders may still move. Proxies in this process add the round trip."""
     network = (Proxies if round_trip_ms else Loopback)(f"n{number}" for number in range(1, nodes + 1))
     if round_trip_ms:
         network.delay(round_trip_ms / 2)
     flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) + own_arguments() for name in network.names}
     kind = SoleFounder if nodes == 1 else Server
-    group = Group(label, [kind(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))
+    group = Group(label, [kind(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name),
+                               limit=new_limit())
                           for name in network.names])
     wait_for(lambda: all(serves(member) for member in group.members), "every node takes STRONG writes", 60)
     return group
