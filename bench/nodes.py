@@ -133,7 +133,8 @@ def worker_balance(options: argparse.Namespace) -> str:
     with ThreadPoolExecutor(len(group.members)) as threads:
         list(threads.map(lambda member: servers.generate(member, "--request", SET, "--clients", 50, "--pipeline", 16,
                                                          "--seconds", options.seconds), group.members))
-    used = [sorted((member.thread_cpu_ns() - start).values())[-WORKERS:] for member, start in zip(group.members, before)]
+    used = [sorted((member.thread_cpu_ns() - start).values())[-WORKERS:]
+            for member, start in zip(group.members, before)]
     group.discard()
     return ", ".join(f"{max(times) * WORKERS / sum(times):.2f}" for times in used)
 

@@ -177,7 +177,8 @@ def split(shard: Shard) -> None:
 
 
 STEPS: dict[str, Callable[[Shard], None]] = {
-    step.__name__: step for step in (load, steady, crash, flush, compaction, repair, replacement, backup, restore, split)}
+    step.__name__: step
+    for step in (load, steady, crash, flush, compaction, repair, replacement, backup, restore, split)}
 CLUSTER_STEPS = ("repair", "replacement")
 
 

@@ -41,9 +41,9 @@ def measure(server: servers.Server, request: str, pipeline: int, options: argpar
 
 
 def lone_latency_us(server: servers.Server, options: argparse.Namespace) -> float:
-    return statistics.mean(servers.generate(server, "--request", REQUESTS["GET"], "--keys", options.keys, "--clients", 1,
-                                            "--seconds", options.seconds / LONE_CONNECTIONS)["p50_us"]
-                           for _ in range(LONE_CONNECTIONS))
+    arguments = ("--request", REQUESTS["GET"], "--keys", options.keys, "--clients", 1,
+                 "--seconds", options.seconds / LONE_CONNECTIONS)
+    return statistics.fmean(servers.generate(server, *arguments)["p50_us"] for _ in range(LONE_CONNECTIONS))
 
 
 @contextlib.contextmanager
@@ -55,7 +55,8 @@ def started(target: str, binary: pathlib.Path, workers: int, keys: int) -> Itera
         group = servers.start_cluster(3, "--io-threads", workers, binary=binary)
     try:
         for request in REQUESTS.values():
-            servers.generate(group.front, "--request", request, "--keys", keys, "--pipeline", 16, "--requests", 3 * keys)
+            servers.generate(group.front, "--request", request, "--keys", keys, "--pipeline", 16,
+                             "--requests", 3 * keys)
         leader = group.front.port if target == "one node" else servers.leaders_of(group)[0]
         yield next(member for member in group.members if (member.port == leader) == (target != "follower"))
     finally:

@@ -102,6 +102,7 @@ capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc 
           shard/replica/replica_parts_test.cc
     BATCH commands/data/common/sliced_command_test.cc memory/request_memory_test.cc table/request_guard_test.cc
     BATCH admin/info_cluster_test.cc admin/topology_test.cc client/pubsub/subscriptions_test.cc
+          client/connection_placement_test.cc
           commands/data/common/arguments_test.cc commands/data/bitmaps/bits_test.cc
           commands/data/bitmaps/count_cache_test.cc
           commands/data/keys/expire_options_test.cc commands/data/geo/geohash_test.cc commands/data/strings/lcs_test.cc

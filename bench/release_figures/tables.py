@@ -132,8 +132,8 @@ def more_nodes(records: list[Record]) -> Iterator[Row]:
 
 def more_workers(records: list[Record]) -> Iterator[Row]:
     def figure(field: str, workers: int, target: str, pipeline: int | None) -> str:
-        return number(mean(record[field] for record in records
-                           if (record["workers"], record["target"], record.get("pipeline")) == (workers, target, pipeline)))
+        return number(mean(record[field] for record in records if record["workers"] == workers
+                           and (record["target"], record.get("pipeline")) == (target, pipeline)))
 
     for target, pipeline in dict.fromkeys((record["target"], record.get("pipeline")) for record in records):
         if pipeline is not None:

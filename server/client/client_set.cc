@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <experimental/scope>
+#include <utility>
 
 #include "server/client/client_host.h"
 #include "server/client/monitor_feed.h"
@@ -19,6 +19,20 @@ constexpr size_t kReceiveBytes = 256 << 10;
 constexpr size_t kReceiveRoom = 64 << 10;  // for one recv
 // New connections per readiness of a listener; others get their turn in between.
 constexpr int kMaxAccepts = 64;
+
+// Closes its socket if the receiving worker ends before it has taken that.
+class SocketInTransit {
+ public:
+  explicit SocketInTransit(int descriptor) : descriptor_(descriptor) {}
+  SocketInTransit(SocketInTransit&& other) noexcept : descriptor_(other.take()) {}
+  ~SocketInTransit() {
+    if (descriptor_ >= 0) close(descriptor_);
+  }
+  int take() { return std::exchange(descriptor_, -1); }
+
+ private:
+  int descriptor_;
+};
 
 }  // namespace
 
@@ -62,10 +76,8 @@ void ClientSet::accept_all(int listener) {
 }
 
 void ClientSet::hand_over(unsigned worker, int descriptor, ClientPort port) {
-  std::experimental::unique_resource socket(descriptor, &close);  // the worker may end before it gets the message
-  host_.post(worker, [socket = std::move(socket), port](ClientHost& receiver) mutable {
-    socket.release();
-    receiver.clients().take_over(socket.get(), port);
+  host_.post(worker, [socket = SocketInTransit(descriptor), port](ClientHost& receiver) mutable {
+    receiver.clients().take_over(socket.take(), port);
   });
 }
 
