@@ -17,8 +17,10 @@ namespace capstan {
 namespace {
 
 void note_keys(const Call& call, SpanningRequest& request) {
+  constexpr size_t kMostKeys = 4;
   request.last_call_keys.clear();
   for_each_key(*call.spec, call.args, [&](size_t i) {
+    if (request.last_call_keys.size() == kMostKeys) return;
     request.last_call_keys.emplace_back(call.selected_database(), call.args[i], (call.spec->flags & kWrite) != 0);
   });
 }

@@ -66,7 +66,6 @@ class TransactionManager {
   void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   bool needs_turn(const Task& task, const Coordinator& coordinator);
   void note_script_progress(const TransactionAttempt& attempt);
-  // Without `may_wait`, all requests may.
   void postpone_deadlines(const Requests& attempted, int64_t more_ms);
   void postpone_deadline(Task& task, int64_t more_ms);
   void for_each_on_same_keys(const Requests& attempted, absl::FunctionRef<void(SpanningRequest&)> visit);

@@ -1,7 +1,6 @@
 #include "server/execution/transactions/transaction_queue.h"
 
 #include <algorithm>
-#include <ranges>
 
 #include "server/execution/forwarding/forwarding.h"
 #include "server/table/key_positions.h"
@@ -80,8 +79,7 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
 }
 
 void add_contended_keys(SpanningRequest& request) {
-  constexpr size_t kMostNewKeys = 4;
-  for (const SpanningRequest::KeyUse& key : request.last_call_keys | std::views::take(kMostNewKeys)) {
+  for (const SpanningRequest::KeyUse& key : request.last_call_keys) {
     if (!std::ranges::contains(request.keys, key)) request.keys.push_back(key);
   }
 }
