@@ -33,13 +33,13 @@ def nodes(context, shards=4):
     return shared[shards].nodes
 
 
-def in_runs(node, client, commands):
+def in_runs(node, client, commands, may_return=0):
     """Sends the commands, and checks that nearly all of them travel in runs that commit."""
     requests, returned = counted(node, "run_requests"), counted(node, "returned_runs")
     replies = values(client, commands)
     blocks = [command[0] for command in commands].count("MULTI")
-    assert counted(node, "run_requests") - requests > (len(commands) - 3 * blocks) * 0.8
-    assert counted(node, "returned_runs") == returned
+    requests, returned = counted(node, "run_requests") - requests, counted(node, "returned_runs") - returned
+    assert requests > (len(commands) - 3 * blocks) * 0.8 and returned <= may_return, (requests, returned)
     return replies
 
 
@@ -170,13 +170,19 @@ def test_scans_see_the_earlier_writes_and_no_later_ones(context):
 
 
 def test_scans_in_runs_lock_nobody_out(context):
+    """A scan waits for prepared runs, which may wait for it in another shard. So a run returns now and then."""
+
     def count(node):
         commands = [each for command in sets(40, node.name) for each in (command, ("DBSIZE",))]
+        before = counted(node, "returned_runs")
         with node.connect() as client:
-            return [in_runs(node, client, commands)[-1] for _ in range(10)]
+            sizes = [in_runs(node, client, commands, may_return=2)[-1] for _ in range(10)]
+        assert all(40 <= size <= 120 for size in sizes), sizes
+        return counted(node, "returned_runs") - before
 
     with ThreadPoolExecutor(3) as pool:
-        assert all(40 <= size <= 120 for sizes in pool.map(count, nodes(context)) for size in sizes)
+        returned = list(pool.map(count, nodes(context)))
+    assert sum(returned) <= 3, returned
 
 
 def invalidated(client, count):
