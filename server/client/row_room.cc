@@ -43,8 +43,11 @@ EvaluationRoom RowRoom::evaluation_room(int64_t now_ms) const {
   Executor& executor = host_.executor();
   // A reply is held twice while it moves to the next buffer.
   const uint64_t replies = 2 * executor.reply_turns().unsent_bytes() + executor.reply_window().in_transit_to_workers();
+  // Changed rows keep the pages of evicted rows from being freed, and a flush copies them.
+  const uint64_t changed = 2 * ledger.changed_row_bytes();
   return {.limit_bytes = settings.request_limit.bytes,
-          .taken_bytes = rows - std::min(rows, allowed) + lmdb_store::RowFetcher::bytes_in_flight() + replies};
+          .taken_bytes = rows - std::min(rows, allowed) + lmdb_store::RowFetcher::bytes_in_flight() + replies,
+          .unflushed_bytes = changed - std::min(changed, allowed)};
 }
 
 // Whether adjust() would evict any.

@@ -13,16 +13,17 @@
 namespace capstan {
 
 struct EvaluationRoom {
-  uint64_t limit_bytes = 0;  // for the claims of all workers together
-  uint64_t taken_bytes = 0;  // of that limit, by memory that should soon be freed
+  uint64_t limit_bytes = 0;      // for the claims of all workers together
+  uint64_t taken_bytes = 0;      // of that limit, by memory that should soon be freed
+  uint64_t unflushed_bytes = 0;  // of that limit, by changed rows; it may be a part of taken_bytes
 };
 
 template <typename Key>
 class EvaluationTurns {
  public:
-  // Clients may never read their replies, so after this long only other workers' claims count.
+  // Clients may never read their replies, so after this long only other workers' claims and changed rows count.
   static constexpr int64_t kShortWaitMs = 2000;
-  // Those claims may come again and again, so after this long nothing counts.
+  // Those claims may come again and again, so after this long only the changed rows count.
   static constexpr int64_t kLongWaitMs = 10'000;
   // Other workers free memory without a message.
   static constexpr int64_t kPollMs = 2;
@@ -33,9 +34,9 @@ class EvaluationTurns {
   bool claim(uint64_t bytes, const EvaluationRoom& room, int64_t now_ms) {
     if (!refused_ms_ || now_ms - *refused_ms_ > kShortWaitMs) waits_since_ms_ = now_ms;
     const int64_t waited_ms = now_ms - waits_since_ms_;
-    uint64_t room_bytes = room.limit_bytes;
-    if (waited_ms <= kShortWaitMs) room_bytes -= std::min(room_bytes, room.taken_bytes);
-    if (waited_ms > kLongWaitMs) room_bytes = UINT64_MAX;
+    const uint64_t taken_bytes = std::max(waited_ms <= kShortWaitMs ? room.taken_bytes : 0, room.unflushed_bytes);
+    uint64_t room_bytes = room.limit_bytes - std::min(room.limit_bytes, taken_bytes);
+    if (waited_ms > kLongWaitMs && (room.unflushed_bytes == 0 || bytes <= room_bytes)) room_bytes = UINT64_MAX;
     const bool is_granted = ledger_.claim(worker_, bytes, room_bytes);
     if (!is_granted) refused_ms_ = now_ms;
     return is_granted;

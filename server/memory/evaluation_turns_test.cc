@@ -63,6 +63,16 @@ BOOST_AUTO_TEST_CASE(endless_claims_of_another_worker_cause_a_bounded_wait) {
   BOOST_TEST(!turns.claim(500, {.limit_bytes = 1000}, 2 * Turns::kLongWaitMs));  // a later series waits again
 }
 
+BOOST_AUTO_TEST_CASE(changed_rows_count_until_they_are_flushed) {
+  MemoryLedger ledger;
+  Turns turns(ledger, 0);
+  turns.wait(1, 500);
+  int64_t now_ms = 0;
+  for (; now_ms < 2 * Turns::kLongWaitMs; now_ms += Turns::kPollMs)
+    BOOST_REQUIRE(!turns.take_turn({.limit_bytes = 1000, .unflushed_bytes = 600}, now_ms));
+  BOOST_TEST((turns.take_turn({.limit_bytes = 1000, .unflushed_bytes = 400}, now_ms) == 1));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

@@ -9,6 +9,7 @@ uint64_t MemoryCharges::total() const { return std::accumulate(bytes_.begin(), b
 
 MemoryCharges& MemoryCharges::operator+=(const MemoryCharges& other) {
   for (size_t i = 0; i < kMemoryShares; ++i) bytes_[i] += other.bytes_[i];
+  changed_row_bytes += other.changed_row_bytes;
   return *this;
 }
 
@@ -17,6 +18,7 @@ void MemoryLedger::update(MemoryCharges& charged, const MemoryCharges& now) {
   besides_rows_ -= charged.total() - charged[MemoryShare::kRows];
   besides_rows_ += now.total() - now[MemoryShare::kRows];
   rows_ += now[MemoryShare::kRows] - charged[MemoryShare::kRows];
+  changed_rows_ += now.changed_row_bytes - charged.changed_row_bytes;
   charged = now;
 }
 
@@ -49,6 +51,11 @@ void MemoryLedger::release_claim(unsigned worker) {
 uint64_t MemoryLedger::row_bytes() const {
   const std::lock_guard lock(mutex_);
   return rows_;
+}
+
+uint64_t MemoryLedger::changed_row_bytes() const {
+  const std::lock_guard lock(mutex_);
+  return changed_rows_;
 }
 
 uint64_t MemoryLedger::room_for_rows(uint64_t total_bytes, int64_t now_ms) const {

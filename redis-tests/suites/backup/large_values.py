@@ -4,6 +4,8 @@ import hashlib
 import itertools
 import json
 import os
+import pathlib
+import select
 import tempfile
 
 from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, attempt, repeatedly, run_all, siblings, succeed,
@@ -12,7 +14,7 @@ from testbed.backup.link_relay import Relay
 from testbed.backup.standby_links import catch_up, link
 from testbed.cluster import local
 from testbed.harness import wait_for
-from testbed.machines.small_nodes import MIB, SmallNodes
+from testbed.machines.small_nodes import MIB, SmallNodes, memory_figure, shrink
 from testbed.migration.export_tools import exporting
 from testbed.migration.import_tools import run_import
 from testbed.nodes.resharding import merge, slot_of, split
@@ -206,6 +208,25 @@ def test_a_document_of_many_members_is_read_beside_a_full_cache(context):
         with node.connect(timeout=PATIENCE_S) as client:
             assert b"too large" in client.call("JSON.GET", "document").value
         assert succeed(context, "-p", node.port, "export", os.path.join(folder, "all.rdb"))["keys"] == 1
+
+
+def test_a_large_read_waits_for_the_flush_of_changed_rows(context):
+    node = shrink(context, context.server(start=False)).start()
+    run_all(node, [("JSON.SET", "document", "$", "[]")])
+    for _ in range(36):
+        run_all(node, [("JSON.ARRAPPEND", "document", "$", json.dumps("x" * MIB))])
+    assert node.call("SAVE").value == b"OK"
+    hold = pathlib.Path(node.environment["FSYNC_WAITS_WHILE"])
+    hold.touch()
+    with node.connect(timeout=PATIENCE_S) as client:
+        keys = itertools.count()
+        while memory_figure(node, "dirty_memory_used") < 40 * MIB:
+            client.pipeline([("SET", next(keys), "x" * 4000) for _ in range(250)])
+        client.send("JSON.GET", "document")
+        wait_for(lambda: "disk-slow" in node.log(), "the disk has been stalled for seconds", PATIENCE_S)
+        assert not select.select([client.socket], [], [], 0)[0], "it was served beside the changed rows"
+        hold.unlink()
+        assert len(client.read().value) > 36 * MIB
 
 
 def test_large_arrays_travel_in_parts(context):
