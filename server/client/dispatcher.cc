@@ -504,6 +504,9 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     run_connection_command(connection, spec, request.words);
   } else {
     dispatch(connection, request, found);
+    // MONITOR shows a script's calls when they run, and the later commands when they are taken.
+    if ((host_.flags() & kMonitored) != 0 && (spec.flags & kScripting) != 0 && connection.outstanding() > 0)
+      session.set(kStalled);
   }
   return true;
 }

@@ -1,6 +1,7 @@
 #include "server/client/monitor_feed.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
@@ -33,17 +34,30 @@ void MonitorFeed::note_monitor(unsigned worker, uint64_t client, bool monitors) 
   host_.set_flag(kMonitored, std::ranges::any_of(monitors_, [](const auto& clients) { return !clients.empty(); }));
 }
 
-// The line names its receivers, because a monitor that begins while it travels must not see it.
+// Messages of different workers have no order, so a message only says that the inbox has lines.
 void MonitorFeed::send(const std::string& line) {
+  const auto deliver = [](ClientHost& worker) { worker.monitors().deliver_inbox(); };
   for (unsigned i = 0; i < host_.workers(); ++i) {
     if (monitors_[i].empty()) continue;
-    auto feed = [line, clients = monitors_[i]](ClientHost& worker) {
-      for (const uint64_t client : clients) {
-        Connection* const connection = worker.clients().find(client);
-        if (connection != nullptr && connection->session.has(kMonitoring)) connection->push(line);
-      }
-    };
-    i == host_.index() ? feed(host_) : host_.post(i, std::move(feed));
+    host_.shared().host(i).monitors().add_to_inbox({line, monitors_[i]});
+    i == host_.index() ? deliver(host_) : host_.post(i, deliver);
+  }
+}
+
+void MonitorFeed::add_to_inbox(Line line) {
+  const std::lock_guard lock(inbox_mutex_);
+  inbox_.push_back(std::move(line));
+}
+
+void MonitorFeed::deliver_inbox() {
+  std::unique_lock lock(inbox_mutex_);
+  const std::vector<Line> lines = std::exchange(inbox_, {});
+  lock.unlock();
+  for (const Line& line : lines) {
+    for (const uint64_t client : line.clients) {
+      Connection* const connection = host_.clients().find(client);
+      if (connection != nullptr && connection->session.has(kMonitoring)) connection->push(line.text);
+    }
   }
 }
 

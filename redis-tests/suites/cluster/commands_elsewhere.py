@@ -1,5 +1,7 @@
 """Commands on the server that depend on another worker or node."""
 
+import contextlib
+
 from testbed.marks import quick
 
 IO_THREADS = 2
@@ -17,6 +19,23 @@ def test_monitor_sees_the_next_command_of_any_worker(context):
                 client.call(*words)
             lines = [monitor.read().value.split(b"] ")[1] for _ in range(3)]
             assert lines == [b'"MULTI"', b'"SET" "k" "v"', b'"ExEc"'], lines
+
+
+def test_monitor_keeps_the_order_of_scripts_and_of_all_workers(context):
+    context.require_capstan()
+    server = context.server({"io-threads": 4})
+    script = "return redis.call('incr', KEYS[1])"
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(server.connect()) for _ in range(8)]
+        monitors = [stack.enter_context(server.connect()) for _ in range(4)]
+        assert all(monitor.call("MONITOR").value == b"OK" for monitor in monitors)
+        for number, client in enumerate(clients * 10):
+            client.pipeline([("EVAL", script, 1, number), ("EVAL", script, 1, number), ("GET", number)])
+        expected = [(name, b'"%d"' % number) for number in range(80)
+                    for name in (b'"EVAL"', b'"incr"', b'"EVAL"', b'"incr"', b'"GET"')]
+        for monitor in monitors:
+            lines = [monitor.read().value.split(b"] ", 1)[1].split() for _ in expected]
+            assert [(words[0], words[-1]) for words in lines] == expected
 
 
 def test_debug_object_works_on_a_follower(context):

@@ -1,9 +1,11 @@
-// The parts of a worker, without a node or threads: the tests turn the loop themselves.
+// The parts of a worker, without a node: the tests turn the loop themselves.
 #include <poll.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include <boost/test/unit_test.hpp>
+#include <future>
 #include <numeric>
 
 #include "server/client/client_host.h"
@@ -214,6 +216,35 @@ BOOST_FIXTURE_TEST_CASE(an_action_posted_by_an_action_waits_for_the_next_iterati
   sender.run_posted();
   BOOST_TEST(numbers.size() == 1u);
   BOOST_TEST(!sender.has_work());
+}
+
+// A worker's tick would hide a lost wake-up, so these loops have none.
+BOOST_FIXTURE_TEST_CASE(every_batch_wakes_a_receiver_that_watches_edges, TwoMailboxes) {
+  constexpr int kRounds = 20'000;
+  constexpr int kPatienceMs = 60'000;
+  const auto play = [](Mailbox& own, unsigned other) {
+    const int poller = epoll_create1(0);
+    epoll_event event{.events = EPOLLIN | EPOLLET, .data = {}};
+    epoll_ctl(poller, EPOLL_CTL_ADD, own.wake_descriptor(), &event);
+    const auto serve = [&] {
+      own.post(other, [] {});
+      own.send(0, false);
+    };
+    if (other == 1) serve();
+    int received = 0;
+    while (received < kRounds && (!own.begin_sleep() || epoll_wait(poller, &event, 1, kPatienceMs) != 0)) {
+      own.end_sleep();
+      own.receive([&](Batch& batch) {
+        Batch::Reader(batch).visit(Receiver());
+        if (++received < kRounds || other == 0) serve();
+      });
+    }
+    close(poller);
+    return received;
+  };
+  std::future<int> second = std::async(std::launch::async, play, std::ref(receiver), 0);
+  BOOST_TEST(play(sender, 1) == kRounds);
+  BOOST_TEST(second.get() == kRounds);
 }
 
 BOOST_FIXTURE_TEST_CASE(no_batch_overtakes_one_that_waits_for_a_sync, TwoMailboxes) {
