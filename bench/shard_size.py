@@ -101,8 +101,10 @@ def admin(*arguments: object) -> None:
 # A step's docstring is its help.
 
 def load(shard: Shard) -> None:
-    """sets every key once, as fast as the nodes take them"""
-    shard.loads.append(servers.generate(shard.leader(), *VALUES, "--keys", shard.keys, "--pipeline", 16, "--load"))
+    """sets every key once, in the order of the slots unless --scattered, as fast as the nodes take them"""
+    order = [] if shard.options.scattered else ["--by-slot"]
+    shard.loads.append(
+        servers.generate(shard.leader(), *VALUES, "--keys", shard.keys, "--pipeline", 16, "--load", *order))
 
 
 def steady(shard: Shard) -> None:
@@ -227,6 +229,8 @@ def main() -> None:
     parser.add_argument("--memory-gib", type=float, default=4, help="of each node")
     parser.add_argument("--rate", type=int, default=2000, help="of the steady load, in requests a second")
     parser.add_argument("--seconds", type=float, default=30, help="of the step `steady`")
+    parser.add_argument("--scattered", action="store_true",
+                        help="load as an application would, which is limited by the disk's random writes")
     parser.add_argument("--skip", action="append", default=[], choices=list(STEPS)[1:], help="a step; repeatable")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()

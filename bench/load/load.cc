@@ -38,6 +38,7 @@ constexpr const char* kUsage = R"(usage: capstan-bench [options]
   --rotate               each connection sends the requests of the mix in turn, instead of drawing them at random
   --setup TEXT           commands for each connection before the run: "HELLO 3; CLIENT TRACKING ON"; repeatable
   --load                 SET every key once, in order, and stop
+  --by-slot              load in the order of the hash slots, which spares Capstan scattered writes
   --keys K               how many keys (100000), named <prefix><12 digits>
   --zipfian              draw keys from YCSB's Zipfian distribution instead of uniformly
   --key-prefix P         (key:; counter: for incr)
@@ -64,7 +65,7 @@ struct Options {
   std::string port = "6379", csv;
   DriverOptions driver;
   std::string workload, key_prefix;
-  bool load = false, json = false;
+  bool load = false, by_slot = false, json = false;
   uint64_t requests = 0, rate = 0;
   double seconds = 10;
   uint32_t threads = 1;
@@ -123,6 +124,7 @@ void set_option(Options& options, const std::string& name, const char* value) {
   if (name == "rotate") workload.rotate = true;
   if (name == "setup") options.driver.setup.emplace_back(value);
   if (name == "load") options.load = true;
+  if (name == "by-slot") options.by_slot = true;
   if (name == "keys") workload.keys = get(1, 999'999'999'999);
   if (name == "zipfian") workload.zipfian = true;
   if (name == "key-prefix") options.key_prefix = value;
@@ -171,7 +173,7 @@ Options parse(int argc, char** argv) {
         "seconds", "requests",   "seed",       "csv",         "rate",     "compressible"})
     known.push_back({name, required_argument, nullptr, 'o'});
   for (const auto& flag : kTlsFlags) known.push_back({flag.first, required_argument, nullptr, 'o'});
-  for (const char* name : {"tls", "insecure", "load", "zipfian", "rotate", "json", "help", "version"})
+  for (const char* name : {"tls", "insecure", "load", "by-slot", "zipfian", "rotate", "json", "help", "version"})
     known.push_back({name, no_argument, nullptr, 'o'});
   known.push_back({nullptr, 0, nullptr, 0});
   Options options;
@@ -202,6 +204,11 @@ Options parse(int argc, char** argv) {
   if (!workload.requests.empty()) options.workload = "request";
   workload.key_prefix = workload.operation == Operation::kIncr ? "counter:" : "key:";
   if (!options.key_prefix.empty()) workload.key_prefix = options.key_prefix;
+  if (options.by_slot) {
+    if (!options.load || workload.keys > UINT32_MAX) fail("--by-slot needs --load, and at most 4294967295 keys");
+    workload.order = std::make_shared<const std::vector<uint32_t>>(
+        keys_by_slot(workload.key_prefix, static_cast<uint32_t>(workload.keys)));
+  }
   return options;
 }
 

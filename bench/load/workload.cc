@@ -6,6 +6,9 @@
 #include <array>
 #include <cmath>
 #include <cstring>
+#include <numeric>
+
+#include "base/slot.h"
 
 namespace capstan::bench {
 
@@ -101,9 +104,9 @@ void CommandWriter::append_word(std::string_view word, Template& made) const {
   } else if (word == "<serial>") {
     append_field(Field::kSerial, "", kSerialDigits);
   } else if (word.ends_with("<key>")) {
-    append_field(Field::kKey, start + options_.key_prefix, kDigits);
+    append_field(Field::kKey, start + options_.key_prefix, kKeyDigits);
   } else if (word.ends_with("<caller>")) {
-    append_field(Field::kCaller, start + caller_prefix_, kDigits);
+    append_field(Field::kCaller, start + caller_prefix_, kKeyDigits);
   } else {
     append_bulk(made.text, std::string(word));
   }
@@ -115,7 +118,7 @@ void CommandWriter::fill_value(char* at) {
 }
 
 uint64_t CommandWriter::next_key(uint64_t index) {
-  if (options_.sequential) return index % options_.keys;
+  if (options_.sequential) return options_.order ? (*options_.order)[index % options_.keys] : index % options_.keys;
   return options_.zipfian ? zipfian_.draw(random_) : random_.below(options_.keys);
 }
 
@@ -135,13 +138,13 @@ CommandWriter::Shape CommandWriter::append(const Position& position, std::string
     char* const at = out.data() + start + offset;
     switch (field) {
       case Field::kKey:
-        write_decimal(at, kDigits, next_key(position.in_run));
+        write_decimal(at, kKeyDigits, next_key(position.in_run));
         break;
       case Field::kValue:
         fill_value(at);
         break;
       case Field::kCaller:
-        write_decimal(at, kDigits, position.caller);
+        write_decimal(at, kKeyDigits, position.caller);
         break;
       case Field::kSerial:
         write_decimal(at, kSerialDigits, options_.first_serial + position.in_run);
@@ -149,6 +152,20 @@ CommandWriter::Shape CommandWriter::append(const Position& position, std::string
     }
   }
   return request.shape;
+}
+
+std::vector<uint32_t> keys_by_slot(std::string_view key_prefix, uint32_t keys) {
+  std::string name = std::string(key_prefix).append(kKeyDigits, '0');
+  const auto slot = [&](uint32_t number) {
+    write_decimal(name.data() + key_prefix.size(), kKeyDigits, number);
+    return slot_of(name);
+  };
+  std::vector<uint32_t> starts(kSlots);
+  for (uint32_t number = 0; number < keys; ++number) ++starts[slot(number)];
+  std::exclusive_scan(starts.begin(), starts.end(), starts.begin(), uint32_t{0});
+  std::vector<uint32_t> order(keys);
+  for (uint32_t number = 0; number < keys; ++number) order[starts[slot(number)]++] = number;
+  return order;
 }
 
 }  // namespace capstan::bench

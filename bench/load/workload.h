@@ -5,6 +5,7 @@
 #include <atomic>
 #include <cstdint>
 #include <limits>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -28,6 +29,8 @@ struct Request {
 // Splits text into commands at semicolons, and those into words at spaces. Leaves out empty commands.
 std::vector<std::vector<std::string_view>> split_commands(std::string_view text);
 
+inline constexpr size_t kKeyDigits = 12;
+
 struct WorkloadOptions {
   Operation operation = Operation::kSet;
   bool sequential = false;  // every key once, in order, instead of random ones
@@ -38,9 +41,13 @@ struct WorkloadOptions {
   std::string key_prefix = "key:";
   std::vector<Request> requests{};  // replace `operation` unless there are none
   bool rotate = false;  // each connection takes the requests in turn, `weight` times each, instead of drawing them
-  uint64_t first_serial = 1'000'000'000'000'000'000;  // must have 19 digits
-  uint32_t compressible_percent = 0;                  // this share of each value repeats one character
+  uint64_t first_serial = 1'000'000'000'000'000'000;     // must have 19 digits
+  uint32_t compressible_percent = 0;                     // this share of each value repeats one character
+  std::shared_ptr<const std::vector<uint32_t>> order{};  // of a sequential workload's keys; nullptr: by number
 };
+
+// The numbers of the keys, sorted by their hash slots.
+std::vector<uint32_t> keys_by_slot(std::string_view key_prefix, uint32_t keys);
 
 // Draws rank k of 0 … count - 1 with a probability proportional to (k + 1)^-0.99, by rejection-inversion sampling.
 class Zipfian {
@@ -79,7 +86,6 @@ class CommandWriter {
     Shape shape;
     uint64_t weights_end = 0;  // the sum of the weights up to and including this one
   };
-  static constexpr size_t kDigits = 12;
   static constexpr size_t kSerialDigits = 19;
   static constexpr size_t kNoise = size_t{1} << 20;
 

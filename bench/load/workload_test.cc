@@ -1,9 +1,12 @@
 #include "bench/load/workload.h"
 
+#include <algorithm>
 #include <boost/test/unit_test.hpp>
 #include <cmath>
 #include <set>
 #include <vector>
+
+#include "base/slot.h"
 
 namespace capstan::bench {
 
@@ -53,6 +56,20 @@ BOOST_AUTO_TEST_CASE(a_command_is_resp_with_a_key_of_twelve_digits) {
   std::string out = "before";
   CommandWriter(options, 1).append({.in_run = 42}, out);
   BOOST_TEST(out == "before*2\r\n$4\r\nINCR\r\n$16\r\nkey:000000000042\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(a_load_by_slot_sets_every_key_once) {
+  constexpr uint32_t kKeys = 50'000;
+  const auto order = std::make_shared<const std::vector<uint32_t>>(keys_by_slot("key:", kKeys));
+  CommandWriter writer({.operation = Operation::kGet, .sequential = true, .keys = kKeys, .order = order}, 1);
+  std::vector<std::string> names;
+  for (uint32_t i = 0; i < kKeys; ++i) {
+    std::string out;
+    writer.append({.in_run = i}, out);
+    names.push_back(out.substr(out.find("key:"), 16));
+  }
+  BOOST_TEST(std::ranges::is_sorted(names, {}, slot_of));
+  BOOST_TEST(std::set(names.begin(), names.end()).size() == kKeys);
 }
 
 BOOST_AUTO_TEST_CASE(a_request_may_have_several_commands_and_keys) {
