@@ -33,12 +33,15 @@ void DiskPacer::note_sync(int64_t took_ns, int64_t now_ns) {
   const int64_t sample_ns = was_queued ? std::min(took_ns, usual_sync_ns()) : took_ns;
   std::shift_left(last_syncs_ns_.begin(), last_syncs_ns_.end(), 1);
   last_syncs_ns_.back() = sample_ns;
-  note_foreground(took_ns, usual_sync_ns(), now_ns);
+  // The delay of a rare sync is spread over the time since the previous one. Otherwise one sync of 20 ms a second would
+  // hold the rate at its minimum.
+  const int64_t interval_ns = std::max(now_ns - std::exchange(last_sync_end_ns_, now_ns), kPacingWindowNs);
+  note_foreground(took_ns, usual_sync_ns(), double{kPacingWindowNs} / static_cast<double>(interval_ns), now_ns);
 }
 
 void DiskPacer::note_read(uint64_t cost, int64_t took_ns, int64_t now_ns) {
   const std::lock_guard lock(mutex_);
-  note_foreground(took_ns, at_cloud_speed_ns(cost), now_ns);
+  note_foreground(took_ns, at_cloud_speed_ns(cost), 1, now_ns);
   total_cost_ += cost;
   reads_ += cost;
   if (took_ns >= 3 * kNsPerMs)
@@ -55,9 +58,10 @@ bool DiskPacer::are_reads_queued(int64_t now_ns) {
   return slow_reads_end_ns_ > now_ns + kReadQueueNs;
 }
 
-void DiskPacer::note_foreground(int64_t took_ns, int64_t usual_ns, int64_t now_ns) {
+void DiskPacer::note_foreground(int64_t took_ns, int64_t usual_ns, double weight, int64_t now_ns) {
   constexpr int64_t kHarmlessDelayNs = 10 * kNsPerMs;
-  if (took_ns > 3 * usual_ns + kHarmlessDelayNs) window_.delayed_ns += took_ns;
+  if (took_ns > 3 * usual_ns + kHarmlessDelayNs)
+    window_.delayed_ns += static_cast<int64_t>(weight * static_cast<double>(took_ns));
   contended_until_ns_ = now_ns + kPacingWindowNs;
   adapt_rate(now_ns);
 }

@@ -55,7 +55,8 @@ class DiskPacer {
     int64_t took_ns = 0;
   };
 
-  void note_foreground(int64_t took_ns, int64_t usual_ns, int64_t now_ns);
+  // A delay counts with this `weight`.
+  void note_foreground(int64_t took_ns, int64_t usual_ns, double weight, int64_t now_ns);
   void adapt_rate(int64_t now_ns);
   int64_t usual_sync_ns() const;
 
@@ -65,6 +66,7 @@ class DiskPacer {
   int64_t next_start_ns_ = 0;
   int64_t contended_until_ns_ = 0;
   std::array<int64_t, 4> last_syncs_ns_{};
+  int64_t last_sync_end_ns_ = 0;
   uint64_t total_cost_ = 0;                  // of all reads and background work
   std::array<uint64_t, 2> cost_at_syncs_{};  // its value when the last two syncs ended
   double speed_ = kCloudSpeed;

@@ -58,6 +58,20 @@ BOOST_AUTO_TEST_CASE(delayed_reads_lower_the_rate_to_its_minimum) {
   BOOST_TEST(pacer.rate() == DiskPacer::kMinRate);
 }
 
+BOOST_AUTO_TEST_CASE(a_sync_a_second_lowers_the_rate_only_if_it_takes_much_of_that_second) {
+  const auto rate_with = [](int64_t sync_ns) {
+    DiskPacer pacer;
+    for (int64_t now_ms = 0; now_ms < 30'000; now_ms += 50) {
+      if (now_ms % 1000 == 0) pacer.note_sync(now_ms == 0 ? kMs : sync_ns, now_ms * kMs);
+      pacer.note_read(1, kMs, now_ms * kMs);
+      pacer.reserve(static_cast<uint64_t>(pacer.rate() / 20), false, now_ms * kMs);
+    }
+    return pacer.rate();
+  };
+  BOOST_TEST(rate_with(30 * kMs) > DiskPacer::kCloudSpeed);
+  BOOST_TEST(rate_with(150 * kMs) < 2 * DiskPacer::kMinRate);
+}
+
 BOOST_AUTO_TEST_CASE(only_work_that_competes_with_clients_and_is_not_urgent_waits) {
   DiskPacer pacer;
   for (int i = 0; i < 3; ++i) BOOST_TEST(pacer.reserve(1000, false, kMs) == kMs);
