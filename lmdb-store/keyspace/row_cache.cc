@@ -326,7 +326,8 @@ void RowCache::end_flush() {
 bool RowCache::evict(size_t rows, uint64_t max_bytes) {
   bool evicted = false;
   const auto visit = [&](TableRow* row) {
-    if (row->has(TableRow::kDirty) || memory_bytes() <= max_bytes) return false;
+    // Looking at a row waits for memory, and most of a slice comes after enough has been freed.
+    if (memory_bytes() <= max_bytes || row->has(TableRow::kDirty)) return false;
     if (row->has(TableRow::kUsed)) {
       row->unset(TableRow::kUsed);
       return false;
