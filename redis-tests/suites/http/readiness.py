@@ -86,8 +86,9 @@ def test_the_scope_node_passes_a_pause_and_a_shard_without_a_leader(context):
         api = Api(node)
         api.eventually(503, "GET /ready")
         assert node.call("CLIENT", "PAUSE", 600_000, "ALL").value == b"OK"
-        for level in ("strong", "eventual", "local"):
-            api.eventually(200, NODE + "&consistency=" + level)  # the other shards may still be electing
+        for level in ("eventual", "local"):
+            api.expect(200, NODE + "&consistency=" + level)
+        api.eventually(200, NODE + "&consistency=strong")  # the other shards may still be electing
         node.kill()
         node.start()
         api.eventually(200, NODE)
