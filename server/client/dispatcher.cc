@@ -696,6 +696,7 @@ void Dispatcher::reply_protocol_error(Connection& connection) {
 
 void Dispatcher::feed_monitors(const Session& session, const CommandSpec& spec, Database database,
                                std::span<const std::string_view> words) {
+  if (spec.is(kRunsTransaction)) host_.monitors().stop_holding(session.id);
   // Redis shows scripts although they have the flag.
   const uint32_t hidden = (spec.flags & kScripting) != 0 ? uint32_t{kAdmin} : kSkipMonitor | kAdmin;
   if ((host_.flags() & kMonitored) == 0 || (spec.flags & hidden) != 0) return;

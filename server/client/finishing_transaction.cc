@@ -2,6 +2,7 @@
 
 #include "server/client/client_host.h"
 #include "server/client/dispatcher.h"
+#include "server/client/monitor_feed.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -14,7 +15,7 @@ void add_shard_reply(Session& session, FinishingTransaction& finishing, const Tr
   const size_t begin = finishing.next_shard == 0 ? 0 : finishing.shard_reply_ends[finishing.next_shard - 1];
   const size_t end = finishing.shard_reply_ends[finishing.next_shard++];
   finishing.reply.append(std::string_view(finishing.shard_replies).substr(begin, end - begin));
-  session.host.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
+  feed_shard_command(session, command, finishing.next_shard - 1);
 }
 
 // Returns false if the next command has to wait for the replies so far.
@@ -58,6 +59,12 @@ void insert_later_replies(FinishingTransaction& finishing) {
 }
 
 }  // namespace
+
+void feed_shard_command(const Session& session, const TransactionCommand& command, size_t position) {
+  if ((session.host.flags() & kMonitored) == 0) return;
+  session.host.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
+  session.host.monitors().release_script_calls(session.id, static_cast<uint32_t>(position));
+}
 
 void feed_exec(const Session& session, const CommandSpec& exec) {
   const std::string_view word = session.exec_spelling;

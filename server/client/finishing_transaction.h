@@ -42,6 +42,8 @@ struct FinishingTransaction {
 
 inline bool needs_shard(const CommandSpec& spec) { return spec.scope != Scope::kConnection; }
 
+// Shows a command of the shard part to MONITOR, and then the calls that it has made if it is a script.
+void feed_shard_command(const Session& session, const TransactionCommand& command, size_t position);
 // Shows EXEC to MONITOR, after the commands of its transaction.
 void feed_exec(const Session& session, const CommandSpec& exec);
 

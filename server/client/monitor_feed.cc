@@ -1,6 +1,7 @@
 #include "server/client/monitor_feed.h"
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "server/client/client_host.h"
@@ -15,6 +16,7 @@ void MonitorFeed::add(Connection& connection) {
 }
 
 void MonitorFeed::remove(Connection& connection) {
+  stop_holding(connection.session.id);
   if (!connection.session.has(kMonitoring)) return;
   connection.session.set(kMonitoring, false);
   announce(connection.session.id, false);
@@ -42,6 +44,48 @@ void MonitorFeed::send(const std::string& line) {
     host_.shared().host(i).monitors().add_to_inbox({line, monitors_[i]});
     i == host_.index() ? deliver(host_) : host_.post(i, deliver);
   }
+}
+
+void MonitorFeed::hold_script_calls(uint64_t client) {
+  const std::lock_guard lock(held_mutex_);
+  held_.try_emplace(client);
+}
+
+void MonitorFeed::send_script_call(uint64_t client, uint32_t position, const std::string& line) {
+  for (unsigned i = 0; i < host_.workers(); ++i) {
+    const auto due = host_.shared().host(i).monitors().add_held_call(client, position, line);
+    if (!due) continue;
+    for (const std::string& each : *due) send(each);
+    return;
+  }
+  send(line);
+}
+
+// A script may make any number of calls, so the order gives way to a bound on memory.
+std::optional<std::vector<std::string>> MonitorFeed::add_held_call(uint64_t client, uint32_t position,
+                                                                   const std::string& line) {
+  constexpr size_t kMaxHeldBytes = 4 << 20;
+  const std::lock_guard lock(held_mutex_);
+  const auto found = held_.find(client);
+  if (found == held_.end()) return std::nullopt;
+  HeldCalls& held = found->second;
+  held.lines.emplace(position, line);
+  held.bytes += line.size();
+  if (held.bytes <= kMaxHeldBytes) return std::vector<std::string>();
+  return std::exchange(held, {}).lines | std::views::values | std::views::as_rvalue | std::ranges::to<std::vector>();
+}
+
+void MonitorFeed::release_script_calls(uint64_t client, uint32_t last_position) {
+  const auto found = held_.find(client);
+  if (found == held_.end()) return;
+  std::vector<std::string> due;
+  std::unique_lock lock(held_mutex_);
+  auto& lines = found->second.lines;
+  while (!lines.empty() && lines.begin()->first <= last_position)
+    due.push_back(std::move(lines.extract(lines.begin()).mapped()));
+  if (last_position == kAllPositions) held_.erase(found);
+  lock.unlock();
+  for (const std::string& line : due) send(line);
 }
 
 void MonitorFeed::add_to_inbox(Line line) {

@@ -68,7 +68,8 @@ void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::st
   if (call.spec->number) host_.stats().count_command(*call.spec->number, elapsed_ns, reply);
   if (AuditLog::covers(*call.spec, call.args)) audit_script_call(host_, call, reply);
   if ((host_.flags() & kMonitored) != 0)
-    host_.monitors().send(monitor_line(wall_us(), call.selected_database(), "lua", call.args));
+    host_.monitors().send_script_call(call.client, call.position,
+                                      monitor_line(wall_us(), call.selected_database(), "lua", call.args));
 }
 
 TrafficSampler* ScriptServices::traffic_sampler() { return host_.traffic_sampler(); }

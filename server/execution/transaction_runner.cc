@@ -194,6 +194,7 @@ void TransactionRunner::run_commands() {
   std::unique_ptr<CommandState> slices;
   for (const TransactionCommand& command : transaction_.commands) {
     Call call = host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);
+    call.position = static_cast<uint32_t>(&command - transaction_.commands.data());
     if (may_restart) call.nested_state = &slices;
     const size_t before = out_.size();
     Stopwatch watch;

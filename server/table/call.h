@@ -101,6 +101,7 @@ struct Call {
   const Router* router = nullptr;  // of the worker
   // bulk-threshold: a command on more elements works in slices; 0: never.
   uint32_t bulk_threshold = 0;
+  uint32_t position = 0;  // of a script and its commands: among the commands of its task
   // nullptr in a transaction or script, where a command can neither block nor wait for the disk.
   std::unique_ptr<CommandState>* state = nullptr;
   // There, a command on a large collection may still work in slices if this is set. A run that returns kAgain must

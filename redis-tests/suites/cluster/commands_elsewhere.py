@@ -1,6 +1,7 @@
 """Commands on the server that depend on another worker or node."""
 
 import contextlib
+import itertools
 
 from testbed.marks import quick
 
@@ -36,6 +37,21 @@ def test_monitor_keeps_the_order_of_scripts_and_of_all_workers(context):
         for monitor in monitors:
             lines = [monitor.read().value.split(b"] ", 1)[1].split() for _ in expected]
             assert [(words[0], words[-1]) for words in lines] == expected
+
+
+def test_monitor_shows_the_calls_of_a_script_in_a_transaction_behind_it(context):
+    """The hash tags are in different shards. PING runs on the connection, after the other commands."""
+    context.require_capstan()
+    script = "return redis.call('incr', KEYS[1])"
+    for settings in {"io-threads": 1}, {"io-threads": 4, "shards": 1}, {"io-threads": 2, "shards": 4}:
+        server = context.server(settings)
+        for other, between in itertools.product(["{a}2", "{b}2"], [("GET", "{a}1"), ("PING",)]):
+            with server.connect() as monitor, server.connect() as client:
+                assert monitor.call("MONITOR").value == b"OK"
+                client.pipeline([("MULTI",), ("EVAL", "return 1", 0), ("EVAL", script, 1, "{a}1"), between,
+                                 ("EVAL", script, 1, other), ("DEL", other), ("EXEC",), ("EVAL", script, 1, other)])
+                expected = ["MULTI", "EVAL", "EVAL", "incr", between[0], "EVAL", "incr", "DEL", "EXEC", "EVAL", "incr"]
+                assert [monitor.read().value.split(b'"')[1].decode() for _ in expected] == expected, (settings, other)
 
 
 def test_debug_object_works_on_a_follower(context):

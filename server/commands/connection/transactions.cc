@@ -9,6 +9,7 @@
 #include "server/client/connection.h"
 #include "server/client/dispatcher.h"
 #include "server/client/finishing_transaction.h"
+#include "server/client/monitor_feed.h"
 #include "server/execution/executor.h"
 #include "server/traffic/traffic_sampler.h"
 
@@ -37,6 +38,8 @@ std::unique_ptr<Task> exec_task(const Call& call, const Router::Route& route,
                                 std::vector<TransactionCommand> commands) {
   auto task = task_for(call, route.shard, Transaction{std::move(commands), call.session->watched.take()});
   task->spans = route.spans;
+  if (ClientHost& host = call.session->host; (host.flags() & kMonitored) != 0 && (task->flags() & kScripting) != 0)
+    host.monitors().hold_script_calls(call.session->id);
   if (call.session->names_caller && (task->flags() & kScripting) != 0)
     task->caller = AccessControl::script_caller(*call.session);
   return task;
@@ -44,10 +47,9 @@ std::unique_ptr<Task> exec_task(const Call& call, const Router::Route& route,
 
 // MONITOR sees the commands of a transaction that was not aborted when they have run, then EXEC itself.
 void feed_monitors(const Session& session, const Task& task) {
-  if (task.as<Transaction>()->aborted) return;
-  for (const TransactionCommand& command : task.as<Transaction>()->commands) {
-    session.host.dispatcher().feed_monitors(session, *command.spec, command.database, command.arguments.words());
-  }
+  const Transaction& transaction = *task.as<Transaction>();
+  if (transaction.aborted || (session.host.flags() & kMonitored) == 0) return;
+  for (size_t i = 0; i < transaction.commands.size(); ++i) feed_shard_command(session, transaction.commands[i], i);
 }
 
 // The reply of a transaction of shard commands alone.

@@ -302,6 +302,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   Call call = turn_.make_call(task, *command.spec, words, command.database, writer);
   call.router = &router_;
   call.now_ms = header_.timestamp.ms();
+  call.position = command.position;
   PausingScript script(turn_.scripts(), host_);
   const auto run_command = [&](Call& inner) {
     const size_t reply_start = inner.reply().position();
