@@ -36,7 +36,7 @@ bool read_across_own_shards(Session& session, const CommandSpec& spec, Router::W
     const TaskOutcome outcome = executor.run(*shards[i], call, strong, session.id).outcome;
     const size_t bytes = out.size() - before + part.size();
     if (outcome != TaskOutcome::kDone || part.view().starts_with('-') || bytes > max_bytes ||
-        !rules.report({bytes * kCopiesOfReply, true}, reported_bytes)) {
+        rules.report({bytes * kCopiesOfReply, true}, reported_bytes) != HasRoom::kNow) {
       out.truncate(before);
       return false;
     }

@@ -47,7 +47,8 @@ EvaluationRoom RowRoom::evaluation_room(int64_t now_ms) const {
   const uint64_t changed = 2 * ledger.changed_row_bytes();
   return {.limit_bytes = settings.request_limit.bytes,
           .taken_bytes = rows - std::min(rows, allowed) + lmdb_store::RowFetcher::bytes_in_flight() + replies,
-          .unflushed_bytes = changed - std::min(changed, allowed)};
+          .unflushed_bytes = changed - std::min(changed, allowed),
+          .flushes_fail = ledger.flushes_fail()};
 }
 
 // Whether adjust() would evict any.
@@ -62,20 +63,21 @@ bool RowRoom::must_evict_rows() const {
 }
 
 // Twice the room is made, so that an evaluation does not start again for each small step.
-bool RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
+HasRoom RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
   expect(2 * need.bytes);
   // The regular purge may come too late, because a long evaluation delays it.
   if (const uint64_t memory = host_.settings().machine_memory; memory != 0)
     purge_memory_near(memory - std::min(memory, need.bytes));
   if (!need.can_postpone) {
     turns_.force_claim(need.bytes);
-    return true;
+    return HasRoom::kNow;
   }
   const int64_t now_ms = monotonic_ms();
   const EvaluationRoom room = room_for_claim(evaluation_room(now_ms), need.bytes);
-  const bool has_room = turns_.claim(need.bytes, room, now_ms) && !must_evict_rows();
-  if (!has_room) refused_ = need;
-  return has_room;
+  if (room.never_fits(need.bytes)) return HasRoom::kNever;
+  if (turns_.claim(need.bytes, room, now_ms) && !must_evict_rows()) return HasRoom::kNow;
+  refused_ = need;
+  return HasRoom::kLater;
 }
 
 bool RowRoom::holds_back(const ClientShard& queue) {

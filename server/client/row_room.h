@@ -24,9 +24,9 @@ class RowRoom {
     if (bytes >= kNotableBytes) [[unlikely]]
       announce(bytes);
   }
-  // As expect(), from within an evaluation whose need is still growing. Returns false if it has to wait: for other
-  // workers' evaluations and unsent replies, or for this worker to evict rows. An evaluation may refer to any row.
-  bool has_room_for_evaluation(const MemoryNeed& need);
+  // As expect(), from within an evaluation whose need is still growing. It may have to wait: for other workers'
+  // evaluations, unsent replies and flushes, or for this worker to evict rows. An evaluation may refer to any row.
+  HasRoom has_room_for_evaluation(const MemoryNeed& need);
   // Returns true if the queue's first task has just been refused room. resume() will then have it run again.
   bool holds_back(const ClientShard& queue);
   // Call it in every loop iteration. Precondition: no command is running.

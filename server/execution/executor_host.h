@@ -40,7 +40,7 @@ class TurnContext {
   void set_request_limit(uint64_t bytes) { memory_rules_.limit.bytes = bytes; }
   const MemoryRules& memory_rules() const { return memory_rules_; }
   // See MemoryRules::on_growth.
-  void set_growth_hook(std::function<bool(const MemoryNeed&)> hook) { memory_rules_.on_growth = std::move(hook); }
+  void set_growth_hook(std::function<HasRoom(const MemoryNeed&)> hook) { memory_rules_.on_growth = std::move(hook); }
   // The memory that commands in slices and open branches keep between loop iterations. ScriptEngine::lua_bytes() has
   // that of paused scripts. Any thread may ask.
   uint64_t paused_request_bytes() const { return memory_rules_.held_bytes->load(std::memory_order_relaxed); }

@@ -134,7 +134,10 @@ bool Client::has_room_for_body() {
   if (bytes < RowRoom::kNotableBytes) return true;
   const RequestLimit& limit = host_.settings().request_limit;
   if (bytes > limit.bytes) throw Refusal(413, "TOO_LARGE", limit.error(bytes).substr(std::string_view("ERR ").size()));
-  return host_.row_room().has_room_for_evaluation({bytes, true, connection_->session.id});
+  const HasRoom room = host_.row_room().has_room_for_evaluation({bytes, true, connection_->session.id});
+  if (room == HasRoom::kNever)
+    throw Refusal(503, "MISCONF", std::string(kNeverRoomError.substr(std::string_view("MISCONF ").size())));
+  return room == HasRoom::kNow;
 }
 
 void Client::begin_trace() {

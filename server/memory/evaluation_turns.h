@@ -16,6 +16,12 @@ struct EvaluationRoom {
   uint64_t limit_bytes = 0;      // for the claims of all workers together
   uint64_t taken_bytes = 0;      // of that limit, by memory that should soon be freed
   uint64_t unflushed_bytes = 0;  // of that limit, by changed rows; it may be a part of taken_bytes
+  bool flushes_fail = false;
+
+  // Whether waiting is of no use.
+  bool never_fits(uint64_t bytes) const {
+    return flushes_fail && unflushed_bytes != 0 && bytes + unflushed_bytes > limit_bytes;
+  }
 };
 
 template <typename Key>
@@ -51,10 +57,11 @@ class EvaluationTurns {
   uint64_t next_claim_bytes() const { return line_.next_wanted().value_or(0); }
   // When take_turn() is due; INT64_MAX: nobody waits.
   int64_t next_turn_ms() const { return line_.empty() ? INT64_MAX : next_turn_ms_; }
-  // Returns the next waiter if its claim is granted now. Precondition: somebody waits.
+  // Returns the next waiter if its claim is granted now, or never will be. Precondition: somebody waits.
   std::optional<Key> take_turn(const EvaluationRoom& room, int64_t now_ms) {
     std::optional<Key> next;
-    if (claim(next_claim_bytes(), room, now_ms)) line_.serve_one([&next](const Key& key) { next = key; });
+    const uint64_t bytes = next_claim_bytes();
+    if (room.never_fits(bytes) || claim(bytes, room, now_ms)) line_.serve_one([&next](const Key& key) { next = key; });
     next_turn_ms_ = next ? now_ms : now_ms + kPollMs;
     return next;
   }

@@ -73,6 +73,17 @@ BOOST_AUTO_TEST_CASE(changed_rows_count_until_they_are_flushed) {
   BOOST_TEST((turns.take_turn({.limit_bytes = 1000, .unflushed_bytes = 400}, now_ms) == 1));
 }
 
+BOOST_AUTO_TEST_CASE(a_wait_for_changed_rows_ends_when_their_flush_fails) {
+  MemoryLedger ledger;
+  Turns turns(ledger, 0);
+  turns.wait(1, 500);
+  EvaluationRoom room{.limit_bytes = 1000, .unflushed_bytes = 600};
+  BOOST_TEST(!turns.take_turn(room, 0));
+  room.flushes_fail = true;
+  BOOST_TEST((turns.take_turn(room, Turns::kPollMs) == 1));
+  BOOST_TEST((room.never_fits(500) && !room.never_fits(400)));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

@@ -10,6 +10,7 @@ uint64_t MemoryCharges::total() const { return std::accumulate(bytes_.begin(), b
 MemoryCharges& MemoryCharges::operator+=(const MemoryCharges& other) {
   for (size_t i = 0; i < kMemoryShares; ++i) bytes_[i] += other.bytes_[i];
   changed_row_bytes += other.changed_row_bytes;
+  failed_flushes += other.failed_flushes;
   return *this;
 }
 
@@ -19,6 +20,7 @@ void MemoryLedger::update(MemoryCharges& charged, const MemoryCharges& now) {
   besides_rows_ += now.total() - now[MemoryShare::kRows];
   rows_ += now[MemoryShare::kRows] - charged[MemoryShare::kRows];
   changed_rows_ += now.changed_row_bytes - charged.changed_row_bytes;
+  failed_flushes_ += now.failed_flushes - charged.failed_flushes;
   charged = now;
 }
 
@@ -56,6 +58,11 @@ uint64_t MemoryLedger::row_bytes() const {
 uint64_t MemoryLedger::changed_row_bytes() const {
   const std::lock_guard lock(mutex_);
   return changed_rows_;
+}
+
+bool MemoryLedger::flushes_fail() const {
+  const std::lock_guard lock(mutex_);
+  return failed_flushes_ != 0;
 }
 
 uint64_t MemoryLedger::room_for_rows(uint64_t total_bytes, int64_t now_ms) const {

@@ -35,6 +35,7 @@ class MemoryCharges {
   MemoryCharges& operator+=(const MemoryCharges& other);
 
   uint64_t changed_row_bytes = 0;  // the part of kRows that only a flush can free
+  unsigned failed_flushes = 0;     // shards whose last flush has failed
 
  private:
   std::array<uint64_t, kMemoryShares> bytes_{};
@@ -57,6 +58,7 @@ class MemoryLedger {
   // The charge for rows, as the workers last reported it.
   uint64_t row_bytes() const;
   uint64_t changed_row_bytes() const;
+  bool flushes_fail() const;
   // What is left of `total_bytes` for rows, beside the other charges and the expected request.
   uint64_t room_for_rows(uint64_t total_bytes, int64_t now_ms) const;
 
@@ -64,6 +66,7 @@ class MemoryLedger {
   mutable std::mutex mutex_;
   uint64_t rows_ = 0;
   uint64_t changed_rows_ = 0;
+  unsigned failed_flushes_ = 0;
   uint64_t besides_rows_ = 0;
   std::map<unsigned, uint64_t> claims_;  // by worker
   uint64_t expected_ = 0;

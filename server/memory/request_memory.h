@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <string_view>
 
 #include "server/memory/request_limit.h"
 
@@ -20,6 +21,11 @@ struct MemoryNeed {
   uint64_t client = 0;
 };
 
+// The hook's answer. kNever: the memory is held by changed rows whose flush fails.
+enum class HasRoom : uint8_t { kNow, kLater, kNever };
+inline constexpr std::string_view kNeverRoomError =
+    "MISCONF the request needs the memory of changed keys, which cannot be written to disk; is it full?";
+
 // Of one worker.
 struct MemoryRules {
   // The first need that is reported to the hook. Later ones are a quarter larger than the one before.
@@ -30,17 +36,18 @@ struct MemoryRules {
   uint64_t max_reply_bytes = UINT64_MAX;
   bool has_several_workers = false;
   // Called in the middle of an evaluation, which may view any row or page of its shard. So the hook must not evict from
-  // that shard. It returns false to postpone the request, which counts only with MemoryNeed::can_postpone.
-  std::function<bool(const MemoryNeed&)> on_growth;
+  // that shard. Its answer counts only with MemoryNeed::can_postpone.
+  std::function<HasRoom(const MemoryNeed&)> on_growth;
   // The sum of the worker's HeldMemory. A task may be destroyed on another thread.
   const std::shared_ptr<std::atomic<uint64_t>> held_bytes = std::make_shared<std::atomic<uint64_t>>(0);
 
-  // Calls the hook if the need has grown notably since `reported_bytes`, which it then updates. Returns false if the
-  // request has to be postponed.
-  bool report(const MemoryNeed& need, uint64_t& reported_bytes) const {
-    if (need.bytes < kFirstReportedBytes || need.bytes < reported_bytes + reported_bytes / 4 || !on_growth) return true;
+  // Calls the hook if the need has grown notably since `reported_bytes`, which it then updates.
+  HasRoom report(const MemoryNeed& need, uint64_t& reported_bytes) const {
+    if (need.bytes < kFirstReportedBytes || need.bytes < reported_bytes + reported_bytes / 4 || !on_growth)
+      return HasRoom::kNow;
     reported_bytes = need.bytes;
-    return on_growth(need) || !need.can_postpone;
+    const HasRoom answer = on_growth(need);
+    return need.can_postpone ? answer : HasRoom::kNow;
   }
 };
 

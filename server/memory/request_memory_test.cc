@@ -14,19 +14,20 @@ BOOST_AUTO_TEST_CASE(the_hook_hears_of_notable_growth_only) {
   std::vector<uint64_t> reports;
   rules.on_growth = [&](const MemoryNeed& need) {
     reports.push_back(need.bytes / kMib);
-    return true;
+    return HasRoom::kNow;
   };
   uint64_t reported = 0;
-  for (const uint64_t mib : {1, 3, 4, 4, 8, 9, 10, 2}) BOOST_TEST(rules.report({mib * kMib}, reported));
+  for (const uint64_t mib : {1, 3, 4, 4, 8, 9, 10, 2})
+    BOOST_TEST((rules.report({mib * kMib}, reported) == HasRoom::kNow));
   BOOST_TEST(reports == (std::vector<uint64_t>{4, 8, 10}));
 }
 
 BOOST_AUTO_TEST_CASE(the_hook_postpones_only_what_can_be_postponed) {
   MemoryRules rules;
-  rules.on_growth = [](const MemoryNeed&) { return false; };
+  rules.on_growth = [](const MemoryNeed&) { return HasRoom::kLater; };
   uint64_t reported = 0;
-  BOOST_TEST(rules.report({.bytes = 8 * kMib, .can_postpone = false}, reported));
-  BOOST_TEST(!rules.report({.bytes = 16 * kMib, .can_postpone = true}, reported));
+  BOOST_TEST((rules.report({.bytes = 8 * kMib, .can_postpone = false}, reported) == HasRoom::kNow));
+  BOOST_TEST((rules.report({.bytes = 16 * kMib, .can_postpone = true}, reported) == HasRoom::kLater));
 }
 
 BOOST_AUTO_TEST_CASE(held_memory_counts_for_its_worker_and_its_request) {

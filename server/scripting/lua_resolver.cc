@@ -25,7 +25,9 @@ constexpr size_t kResolverRetainedBytes = 1 << 20;
 class ResolverSandbox {
  public:
   ResolverSandbox() {
-    rules_.on_growth = [this](const MemoryNeed& need) { return command_has_room(need); };
+    rules_.on_growth = [this](const MemoryNeed& need) {
+      return command_has_room(need) ? HasRoom::kNow : HasRoom::kLater;
+    };
   }
 
   // Calls `use` with the compiled script on the stack.

@@ -156,8 +156,10 @@ void RequestGuard::admit(const MemoryDemand& demand) {
   const bool is_direct = (call_.reply_route & kThroughTask) == 0 && state() == nullptr;
   check_room_at_client(call_, whole_reply + (is_direct ? 0 : whole_reply / 8));
 
-  if (!rules.report({needed_bytes, can_postpone(), call_.client}, meter.details().reported_bytes)) {
-    meter.stop(std::string(kPostponedError), true);
+  const HasRoom room = rules.report({needed_bytes, can_postpone(), call_.client}, meter.details().reported_bytes);
+  if (room != HasRoom::kNow) {
+    const bool is_postponed = room == HasRoom::kLater;
+    meter.stop(std::string(is_postponed ? kPostponedError : kNeverRoomError), is_postponed);
     throw CommandCutShort();
   }
   publish(need);

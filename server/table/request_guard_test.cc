@@ -106,11 +106,17 @@ BOOST_FIXTURE_TEST_CASE(a_reply_beyond_the_clients_own_limit_still_closes_it, Sm
   }
 }
 
+BOOST_FIXTURE_TEST_CASE(the_hook_may_refuse_a_request, SmallShard) {
+  rules.on_growth = [](const MemoryNeed&) { return HasRoom::kNever; };
+  BOOST_TEST(run({"setrange", "new", "2000000", "x"}).starts_with("-MISCONF"));
+  BOOST_TEST(run({"exists", "new"}) == ":0\r\n");
+}
+
 BOOST_FIXTURE_TEST_CASE(the_hook_may_postpone_a_request, SmallShard) {
   std::vector<MemoryNeed> needs;
   rules.on_growth = [&](const MemoryNeed& need) {
     needs.push_back(need);
-    return needs.size() > 2;
+    return needs.size() > 2 ? HasRoom::kNow : HasRoom::kLater;
   };
   BOOST_TEST(run({"get", "large"}).size() > 1'000'000u);
   BOOST_TEST(needs.empty());

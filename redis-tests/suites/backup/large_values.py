@@ -210,23 +210,50 @@ def test_a_document_of_many_members_is_read_beside_a_full_cache(context):
         assert succeed(context, "-p", node.port, "export", os.path.join(folder, "all.rdb"))["keys"] == 1
 
 
-def test_a_large_read_waits_for_the_flush_of_changed_rows(context):
-    node = shrink(context, context.server(start=False)).start()
+def store_a_large_document(node):
     run_all(node, [("JSON.SET", "document", "$", "[]")])
     for _ in range(36):
         run_all(node, [("JSON.ARRAPPEND", "document", "$", json.dumps("x" * MIB))])
     assert node.call("SAVE").value == b"OK"
+
+
+def change_many_rows(node, client):
+    keys = itertools.count()
+    while memory_figure(node, "dirty_memory_used") < 40 * MIB:
+        client.pipeline([("SET", next(keys), "x" * 4000) for _ in range(250)])
+
+
+def test_a_large_read_waits_for_the_flush_of_changed_rows(context):
+    node = shrink(context, context.server(start=False)).start()
+    store_a_large_document(node)
     hold = pathlib.Path(node.environment["FSYNC_WAITS_WHILE"])
     hold.touch()
     with node.connect(timeout=PATIENCE_S) as client:
-        keys = itertools.count()
-        while memory_figure(node, "dirty_memory_used") < 40 * MIB:
-            client.pipeline([("SET", next(keys), "x" * 4000) for _ in range(250)])
+        change_many_rows(node, client)
         client.send("JSON.GET", "document")
         wait_for(lambda: "disk-slow" in node.log(), "the disk has been stalled for seconds", PATIENCE_S)
         assert not select.select([client.socket], [], [], 0)[0], "it was served beside the changed rows"
         hold.unlink()
         assert len(client.read().value) > 36 * MIB
+
+
+def test_a_large_read_is_refused_while_the_flush_that_it_needs_fails(context):
+    node = shrink(context, context.server(start=False))
+    hold, full = pathlib.Path(node.environment["FSYNC_WAITS_WHILE"]), pathlib.Path(node.root, "full")
+    node.environment["FLUSH_FINDS_NO_SPACE_WHILE"] = str(full)
+    store_a_large_document(node.start())
+    hold.touch()
+    with node.connect(timeout=PATIENCE_S) as client:
+        change_many_rows(node, client)
+        client.send("JSON.GET", "document")
+        wait_for(lambda: "disk-slow" in node.log(), "the disk has been stalled for seconds", PATIENCE_S)
+        full.touch()
+        hold.unlink()
+        assert client.read().value.startswith(b"MISCONF the request needs the memory")
+        assert b"MISCONF" in client.call("EVAL", "return #redis.call('JSON.GET', KEYS[1])", 1, "document").value
+        assert client.call("GET", 0).value == b"x" * 4000
+        full.unlink()
+        wait_for(lambda: not client.call("JSON.GET", "document").is_error, "the read is served", PATIENCE_S)
 
 
 def test_large_arrays_travel_in_parts(context):

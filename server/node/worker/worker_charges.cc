@@ -20,6 +20,7 @@ namespace {
 void add_shard_charges(Shard& shard, MemoryCharges& charges) {
   charges[MemoryShare::kRows] += shard.keyspace().memory().allocated_bytes();
   charges.changed_row_bytes += shard.keyspace().memory().dirty_bytes();
+  if (shard.stats().last_flush_failed) ++charges.failed_flushes;
   charges[MemoryShare::kFilter] += shard.keyspace().rows().filter().memory_bytes();
   charges[MemoryShare::kIndexes] += shard.table_memory_bytes() + shard.replica().index_memory_bytes();
   charges[MemoryShare::kLogs] += shard.replica().log_memory_bytes() + shard.feed_memory_bytes();

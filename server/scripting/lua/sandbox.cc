@@ -167,7 +167,10 @@ void Sandbox::check_memory_rules(uint64_t needed_bytes) {
   }
   // A script that can pause waits here while the node makes room, even in the middle of an allocation.
   const bool can_pause = limits_.pauser != nullptr;
-  while (!rules->report({needed_bytes, limits_.can_postpone || can_pause}, reported_bytes_)) {
+  while (true) {
+    const HasRoom room = rules->report({needed_bytes, limits_.can_postpone || can_pause}, reported_bytes_);
+    if (room == HasRoom::kNow) return;
+    if (room == HasRoom::kNever) return stop_request(kNeverRoomError, false);
     if (!can_pause || !limits_.pauser->pause()) return stop_request({}, true);
     reported_bytes_ = 0;
   }
