@@ -75,7 +75,11 @@ HasRoom RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
   const int64_t now_ms = monotonic_ms();
   const EvaluationRoom room = room_for_claim(evaluation_room(now_ms), need.bytes);
   if (room.never_fits(need.bytes)) return HasRoom::kNever;
-  if (turns_.claim(need.bytes, room, now_ms) && !must_evict_rows()) return HasRoom::kNow;
+  if (turns_.claim(need.bytes, room, now_ms)) {
+    if (!must_evict_rows()) return HasRoom::kNow;
+    // The lower limits would stop writes, and so perhaps this request, until a flush succeeds.
+    if (room.flushes_fail && room.unflushed_bytes != 0) return HasRoom::kNever;
+  }
   refused_ = need;
   return HasRoom::kLater;
 }

@@ -142,7 +142,9 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   } else if (shard_->run(command) != Outcome::kDone) {
     return {};
   }
-  if (reply_.view() != kReplyOverLimit) report_call(command, watch.lap_ns());  // else the script is rolled back
+  const MemoryMeter& memory = script_.eval().memory();
+  const bool is_rolled_back = reply_.view() == kReplyOverLimit || (memory.is_stopped() && memory.is_postponed());
+  if (!is_rolled_back) report_call(command, watch.lap_ns());
   return reply_.view();
 }
 

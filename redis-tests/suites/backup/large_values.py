@@ -252,6 +252,7 @@ def test_a_large_read_is_refused_while_the_flush_that_it_needs_fails(context):
         assert client.read().value.startswith(b"MISCONF the request needs the memory")
         assert b"MISCONF" in client.call("EVAL", "return #redis.call('JSON.GET', KEYS[1])", 1, "document").value
         assert client.call("GET", 0).value == b"x" * 4000
+        assert b"TRYAGAIN" not in client.call("INFO", "errorstats").value, "a postponed call has counted"
         full.unlink()
         wait_for(lambda: not client.call("JSON.GET", "document").is_error, "the read is served", PATIENCE_S)
 
