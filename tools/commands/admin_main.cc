@@ -51,12 +51,13 @@ constexpr Subcommand kSubcommands[] = {
     {"hot-keys", "Show the keys that clients use most", define_hot_keys},
     {"large-keys", "Scan for the largest keys", define_large_keys},
     {"safe-to-stop", "Wait until a node can be stopped without losing a majority", define_safe_to_stop},
+    {"call", "Send one command, and print its reply", define_call},
 };
 
 // The documented users of the first six lack INFO, and the attempt would appear in ACL LOG. Either side of `compare`
-// may be a Redis, and its own INFO checks both.
+// may be a Redis, and its own INFO checks both. `call` works with any release.
 constexpr std::string_view kWithoutReleaseCheck[] = {"changes",   "hot-keys",      "large-keys", "leave",
-                                                     "rebalance", "slow-commands", "compare"};
+                                                     "rebalance", "slow-commands", "compare",    "call"};
 
 void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.set_help_flag("--help", "Show this help");
@@ -158,7 +159,8 @@ int run(int argc, char** argv) {
   for (const Subcommand& subcommand : kSubcommands) {
     CLI::App* const command = app.add_subcommand(subcommand.name, subcommand.summary);
     actions[command] = {subcommand.define(*command), subcommand.prints_json_lines};
-    command->fallthrough();  // last, because newer CLI11 then counts the global options among the subcommand's
+    // Last, because newer CLI11 then counts the global options among the subcommand's.
+    command->fallthrough(!command->get_prefix_command());
   }
   add_number_checks(app);
   try {

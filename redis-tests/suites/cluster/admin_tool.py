@@ -1,5 +1,7 @@
 """capstan-admin against real nodes."""
 
+import json
+
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.marks import quick
@@ -20,6 +22,20 @@ def test_passwords_and_errors(context):
         assert admin(context, server, *arguments).returncode == 2, arguments
     server.port = free_port()
     assert "cannot connect" in report(context, server, "status")["error"]
+
+
+def test_call_sends_its_words_unchanged(context):
+    server = context.server()
+    words = ["-@dangerous", "[1,2]", "", "--", "--json", "-p", "list", "two words"]
+    assert admin(context, server, "call", "RPUSH", "status", *words).stdout == "8\n"
+    assert admin(context, server, "call", "LRANGE", "status", "0", "-1").stdout.splitlines() == words
+    assert admin(context, server, "call", "ECHO", "a\r\n\x1b[2J").stdout == "a\n\\x1b[2J\n"
+    assert json.loads(admin(context, server, "--json", "call", "MGET", "missing").stdout)["reply"] == [None]
+    refused = admin(context, server, "call", "GET", "status")
+    assert refused.returncode == 1 and "WRONGTYPE" in refused.stderr
+    for arguments in [], ["-a", "secret", "PING"]:
+        misused = admin(context, server, "call", *arguments)
+        assert misused.returncode == 2 and "secret" not in misused.stderr
 
 
 def test_status_self_test_and_repair(context):

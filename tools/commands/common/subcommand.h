@@ -72,5 +72,6 @@ Action define_slow_commands(CLI::App& command);
 Action define_hot_keys(CLI::App& command);
 Action define_large_keys(CLI::App& command);
 Action define_safe_to_stop(CLI::App& command);
+Action define_call(CLI::App& command);
 
 }  // namespace capstan::tools
