@@ -7,10 +7,12 @@ import pytest
 from redis.sentinel import Sentinel
 
 from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import DEADLINE_S
 from testbed.harness import ServerFailed, free_port, info, wait_for
 from testbed.marks import quick
 from testbed.paths import ROOT
+from testbed.programs import output_of
 from testbed.project.manual_examples import code_blocks
 from compare.normalise import equal
 from compare.versions import in_older_words
@@ -233,4 +235,9 @@ def test_the_shipped_example(context):
     (snippet,) = [block for block in code_blocks("docs/guide/clients.md", "python") if "Sentinel" in block]
     ports = str([server.directives[SENTINEL] for server in servers])
     exec(snippet.replace("(26379, 26380, 26381)", ports), {})
+    assert servers[0].call("GETDEL", "greeting").value == b"hello"
+    install_node_packages()
+    (snippet,) = [block for block in code_blocks("docs/guide/clients.md", "js") if "sentinels" in block]
+    program = f'import Redis from "ioredis"; {snippet.replace("[26379, 26380, 26381]", ports)} process.exit(0);'
+    output_of(["node", "--input-type=module"], input=program, cwd=NODE)
     assert servers[0].call("GET", "greeting").value == b"hello"

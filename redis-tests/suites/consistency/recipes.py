@@ -300,12 +300,25 @@ def test_cart_under_manual_keeps_the_items_of_four_writers(context):
     def write(number, level):
         page = s.clients[number % 3]
         for item in items[number::4]:
-            page.repeat(page.add_item, getattr(page, level), "cart:" + level, item)
+            page.repeat(page.change_item, getattr(page, level), "cart:" + level, item, lambda _: 1)
 
     for level in ("local", "strong"):
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             list(pool.map(write, range(4), [level] * 4))
-        s.everywhere(lambda r: r.read_cart(r.local, "cart:" + level)[1], set(items))
+        s.everywhere(lambda r: r.read_cart(r.local, "cart:" + level), dict.fromkeys(items, 1))
+
+
+def test_cart_under_manual_keeps_a_removed_item_out(context):
+    s = Scene(context)
+    for item in "tea", "jam":
+        s.old.change_item(s.old.local, "cart:1", item, lambda _: 1)
+    s.everywhere(lambda r: r.read_cart(r.local, "cart:1"), {"tea": 1, "jam": 1})
+    s.cut_off_leader()
+    s.old.local.hdel("cart:1", "jam")
+    s.old.change_item(s.old.local, "cart:1", "tea", lambda quantity: quantity + 2)
+    s.far.change_item(s.far.local, "cart:1", "tea", lambda quantity: quantity + 1)
+    s.cluster.heal()
+    s.everywhere(lambda r: r.read_cart(r.local, "cart:1"), {"tea": 3})
 
 
 def test_counters_in_a_failover(context):

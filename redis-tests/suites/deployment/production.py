@@ -109,6 +109,20 @@ def test_the_start(context):
         reader.rotate_the_secret(1, 2, 3)
 
 
+def test_the_later_pages_work_on_a_secure_cluster(context):
+    with after_installing(context) as reader:
+        reader.follow("Start a secure cluster")
+        for page in "security", "monitoring", "cluster", "recovery", "upgrading":
+            text = pathlib.Path(ROOT, f"docs/guide/{page}.md").read_text()
+            commands = re.findall(r"(?m)^\$ (.*capstan-admin (?!reshard).*)", text)
+            assert commands, page
+            reader.run("\n".join(commands))
+        (replace,) = [block for title, block in blocks_of(["docs/guide/recovery.md"], reader.site.folder)
+                      if title == "Replacing a node's data"]
+        reader.site.run("10.0.0.3", replace + "capstan-admin status --strict --wait 120")
+        assert reader.site.run("10.0.0.3", "capstan-admin call CONSISTENCY LOCAL GET cart:7").strip() == "apple"
+
+
 def test_names_ipv6_and_lost_disks(context):
     context.require_deep()
     require("curl")

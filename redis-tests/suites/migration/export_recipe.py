@@ -40,7 +40,7 @@ def test_there_and_back(context):
     capstan = context.elastic_cluster(3, shards=2).nodes[0]
     redis, queue = context.reference_server(SOURCE), Queue()
     recipe = MANUAL.read_text().split("## Cut over")[1].split("**To stay with Capstan")[0]
-    lines = re.findall(r"capstan-admin -p 7001 (.*)", recipe.replace("127.0.0.1:6379", address(redis)))
+    lines = re.findall(r"(?m)^ *capstan-admin (.*)", recipe.replace("127.0.0.1:6379", address(redis)))
     there, check, back = map(str.split, lines)
     assert there[0] == "import" and back[:3] == ["export", "--to", address(redis)]
     admin = [os.path.join(os.path.dirname(context.program), "capstan-admin")]

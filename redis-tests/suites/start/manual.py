@@ -1,5 +1,6 @@
 """The examples of README.md, the tutorial and the pages on clients, extracted from the pages and run."""
 
+import concurrent.futures
 import os
 import re
 import shlex
@@ -36,9 +37,9 @@ session = log_in("ada")
 assert (user_of(session), log_out(session), user_of(session)) == ("ada", None, None)
 for item in ("tea", "jam"):
     set_quantity("ada", item, 2)
-    add_item(local, "cart:1", item)
+    change_item(local, "cart:1", item, lambda quantity: quantity + 1)
 remove("ada", "jam")
-assert cart_of("ada") == {"tea": 2} and read_cart(local, "cart:1")[1] == {"tea", "jam"}
+assert cart_of("ada") == {"tea": 2} and read_cart(local, "cart:1") == {"tea": 1, "jam": 1}
 count_view("home")
 assert add("points", 3) == 3 and book(session, 5) == book(session, 5) == [1, 16]
 strong.delete("orders")
@@ -133,6 +134,36 @@ def test_cluster_client_of_the_guide(context):
     assert cluster["n1"].call("GET", "greeting").value == b"hello"
 
 
+def test_javascript_cluster_client_of_the_guide(context):
+    install_node_packages()
+    cluster = cluster_with_ports(context, network="loopback")
+    example = next(block for block in code_blocks("docs/guide/clients.md", "js") if "Redis.Cluster" in block)
+    example = example.replace("[7001, 7002, 7003]", str([node.port for node in cluster.nodes]))
+    program = f'import Redis from "ioredis"; {example} process.exit(0);'
+    output_of(["node", "--input-type=module"], input=program, cwd=NODE)
+    assert cluster["n1"].call("GET", "greeting").value == b"hello"
+
+
+def test_javascript_retry_loop_counts_once_through_a_restart(context):
+    install_node_packages()
+    cluster, node = start_cluster(context)
+    count = 'while (!(await repeat("GET", "stop"))) console.log(await add("points", 1)); process.exit(0);'
+    program = program_for(node, [*code_blocks("docs/guide/retries.md", "js"), count])
+    follower = cluster.others(node)[0]
+
+    def points():
+        return int(cluster.insist(follower, "INCRBY", "points", 0).value)
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        printed = pool.submit(output_of, ["node", "--input-type=module"], input=program, cwd=NODE)
+        wait_for(lambda: printed.done() or points() > 20, "it counts", DEADLINE_S)
+        node.crash()
+        at_crash = points()
+        wait_for(lambda: printed.done() or points() > at_crash + 20, "it counts again", DEADLINE_S)
+        cluster.insist(follower, "SET", "stop", 1)
+        assert printed.result().split() == [str(number + 1) for number in range(points())]
+
+
 def test_current_redis_py_in_both_protocols(context):
     python = os.environ.get("REDIS_PY_PYTHON")
     if not python and redis.VERSION < (5,):
@@ -146,7 +177,7 @@ def test_ioredis_and_node_redis_snippets(context):
     install_node_packages()
     cluster, node = start_cluster(context)
     lose_majority(cluster, node)
-    blocks = code_blocks("docs/reference/clients.md", "js")
+    blocks = [code_blocks("docs/guide/clients.md", "js")[0], *code_blocks("docs/reference/clients.md", "js")]
     program = program_for(node, blocks + ["await views.flushAll(); process.exit(0);"])
     for protocol in "23":
         text = program.replace("createClient({", "createClient({ RESP: %s," % protocol)

@@ -6,6 +6,8 @@ A shell runs the examples in an empty folder, with the built programs on its PAT
     7501           an empty single node
     6379           an empty redis-server
 
+In the guide, capstan-admin has an admin.conf with that cluster and a key for backups, as on the admin machine.
+
 In the output, … matches any text within a line, and a line of only … matches any lines. A command with the comment
 `# repeat` is tried again until it prints that output.
 """
@@ -14,6 +16,7 @@ import functools
 import os
 import pathlib
 import re
+import secrets
 import subprocess
 
 from testbed.cluster import DEADLINE_S
@@ -23,6 +26,10 @@ from testbed.paths import ROOT
 
 DOCS = pathlib.Path(ROOT, "docs")
 TESTED_ELSEWHERE = {"guide/tutorial.md": "manual/tutorial", "reference/http.md": "http_api/the_manual"}
+ADMIN_WITH_DEFAULTS = """capstan-admin() {
+  [ "$1" = --no-config ] || [ "$1" = init ] || set -- --config ~/cluster/admin.conf "$@"
+  command capstan-admin "$@"
+}; """
 
 
 def pages():
@@ -46,7 +53,10 @@ def start_servers(context, text):
         if port in text:
             ports[port] = start().port
     folder = pathlib.Path(cluster["n1"].root, "shell")
-    folder.mkdir()
+    files = folder / "home/cluster"
+    files.mkdir(parents=True)
+    (files / "backup.key").write_text(secrets.token_hex(32))
+    (files / "admin.conf").write_text(f"nodes 127.0.0.1:{ports['7001']}\nkey-file backup.key\n")
     return ports, folder
 
 
@@ -59,10 +69,12 @@ def pattern_of(expected):
 def run_page(page, context):
     ports, folder = start_servers(context, examples(page))
     text = re.sub(r"\b(%s)\b" % "|".join(ports), lambda match: str(ports[match[1]]), examples(page))
-    environment = {"PATH": os.path.dirname(context.program) + os.pathsep + os.environ["PATH"], "HOME": str(folder)}
+    environment = {"PATH": os.path.dirname(context.program) + os.pathsep + os.environ["PATH"],
+                   "HOME": str(folder / "home")}
 
     def run(line):
-        script = 'set -o pipefail; redis-cli() { command redis-cli --no-raw "$@"; }; ' + line
+        script = 'set -o pipefail; redis-cli() { command redis-cli --no-raw "$@"; }; '
+        script += (ADMIN_WITH_DEFAULTS if page.startswith("guide/") else "") + line
         done = subprocess.run(["bash", "-c", script], cwd=folder, env=environment, stdin=subprocess.DEVNULL, timeout=60,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         printed = "".join(each + "\n" for each in done.stdout.splitlines())
