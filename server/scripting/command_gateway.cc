@@ -154,7 +154,7 @@ bool CommandGateway::run_without_connection(Call& call) {
   } else if (!call.spec->is(kSelectsDatabase)) {
     if (const ScriptHost::FutureReply reply = host_.run_without_client(call)) return await_reply(call, reply);
   } else if (const std::optional<Database> database = database_argument(call, 1)) {
-    script_.database = *database;
+    script_.database = call.database = *database;  // MONITOR shows the call in the new database
     call.reply().ok();
   }
   return true;

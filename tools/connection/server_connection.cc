@@ -15,7 +15,7 @@ Json reply_to_json(const resp::Reply& reply, int depth = 0) {
   if (depth > kMaxDepth) throw ConnectionError("a reply is nested too deeply");
   if (reply.is_null) return nullptr;
   if (reply.type == ':') return std::stoll(std::string(reply.text));
-  if (reply.type != '*') return std::string(reply.text);
+  if (reply.type != '*' && reply.type != '%') return std::string(reply.text);
   Json elements = Json::array();
   for (const resp::Reply& item : resp::array_items(reply)) elements.push_back(reply_to_json(item, depth + 1));
   return elements;

@@ -31,6 +31,7 @@ def test_call_sends_its_words_unchanged(context):
     assert admin(context, server, "call", "LRANGE", "status", "0", "-1").stdout.splitlines() == words
     assert admin(context, server, "call", "ECHO", "a\r\n\x1b[2J").stdout == "a\n\\x1b[2J\n"
     assert json.loads(admin(context, server, "--json", "call", "MGET", "missing").stdout)["reply"] == [None]
+    assert "proto\n3\n" in admin(context, server, "call", "HELLO", "3").stdout
     refused = admin(context, server, "call", "GET", "status")
     assert refused.returncode == 1 and "WRONGTYPE" in refused.stderr
     for arguments in [], ["-a", "secret", "PING"]:

@@ -1,7 +1,10 @@
 """Commands on the server that depend on another worker or node."""
 
+import collections
+import concurrent.futures
 import contextlib
 import itertools
+import re
 
 from testbed.marks import quick
 
@@ -52,6 +55,29 @@ def test_monitor_shows_the_calls_of_a_script_in_a_transaction_behind_it(context)
                                  ("EVAL", script, 1, other), ("DEL", other), ("EXEC",), ("EVAL", script, 1, other)])
                 expected = ["MULTI", "EVAL", "EVAL", "incr", between[0], "EVAL", "incr", "DEL", "EXEC", "EVAL", "incr"]
                 assert [monitor.read().value.split(b'"')[1].decode() for _ in expected] == expected, (settings, other)
+
+
+def test_monitor_keeps_the_order_in_transactions_that_commit_together(context):
+    context.require_capstan()
+    server = context.server({"shards": 4})
+    script = "redis.call('select', 2) redis.call('set', KEYS[1], ARGV[1]) redis.call('del', KEYS[2], ARGV[1])"
+
+    def send(number):
+        with server.connect() as client:
+            for tag in (f"<{number}.{turn}>" for turn in range(20)):
+                client.pipeline([("MULTI",), ("SET", "c", tag), ("EVAL", script, 2, "a", "b", tag), ("SET", "d", tag),
+                                 ("EXEC",)])
+
+    with server.connect() as monitor, concurrent.futures.ThreadPoolExecutor(4) as pool:
+        assert monitor.call("MONITOR").value == b"OK"
+        list(pool.map(send, range(4)))
+        server.call("ECHO", "end")
+        shown = collections.defaultdict(list)
+        while b'"ECHO"' not in (line := monitor.read().value):
+            assert b' lua] ' not in line or b"[2 lua]" in line
+            for tag in re.findall(rb"<.*>", line):
+                shown[tag].append(line.split(b'"')[1])
+    assert list(shown.values()) == [[b"SET", b"EVAL", b"set", b"del", b"SET"]] * 80
 
 
 def test_debug_object_works_on_a_follower(context):

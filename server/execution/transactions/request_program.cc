@@ -200,6 +200,7 @@ bool RequestProgram::start_request(SpanningRequest& request) {
 bool RequestProgram::start_commands(const Task& task) {
   bool running = true;
   size_t index = 0;
+  first_position_ = static_cast<uint32_t>(replies_.size());
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     const OwnedArguments* const owner =
         task.commands().empty() ? task.as<OwnedArguments>() : &task.commands()[index++].arguments;
@@ -302,7 +303,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   Call call = turn_.make_call(task, *command.spec, words, command.database, writer);
   call.router = &router_;
   call.now_ms = header_.timestamp.ms();
-  call.position = command.position;
+  call.position = command.position - first_position_;
   PausingScript script(turn_.scripts(), host_);
   const auto run_command = [&](Call& inner) {
     const size_t reply_start = inner.reply().position();

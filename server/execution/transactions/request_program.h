@@ -76,6 +76,7 @@ class RequestProgram {
   ScriptGroup scripts_{planner_};
   bool groups_scripts_ = false;
   std::deque<std::string> replies_;       // of the commands that were started, in order
+  uint32_t first_position_ = 0;           // of the latest request's commands among those
   SpanningRequest* alone_ = nullptr;      // unless this is a batch
   SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
   SpanningRequest* started_ = nullptr;    // the latest request of a batch of scripts

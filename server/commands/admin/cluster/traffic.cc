@@ -26,8 +26,8 @@ std::string_view remedy_for(RequestKind kind) {
              "not be atomic.";
     case RequestKind::kScript:
       return "A script waits a round trip for each call to a shard that another node leads. So give all its keys one "
-             "{hash tag}; in BullMQ, drain the queue and rename it to {name}. Otherwise one node should lead all "
-             "shards: CAPSTAN CONFIG SET leader-zone NODE.";
+             "{hash tag}; in BullMQ, drain the queue and rename it to {name}. Otherwise one node of a cluster "
+             "should lead all shards: CAPSTAN CONFIG SET leader-zone NODE.";
     case RequestKind::kScriptWithoutKeys:
       return "A script that declares no key starts on shard 0. Declare its keys, and give them one {hash tag}.";
     case RequestKind::kAtomicCommand:
