@@ -1,4 +1,6 @@
 // The arguments and the output of init. init/cluster_directory.h does the work.
+#include <absl/strings/ascii.h>
+
 #include "base/slot.h"
 #include "cluster/net/address.h"
 #include "tools/commands/common/subcommand.h"
@@ -17,9 +19,7 @@ struct InitArguments {
   bool rotates_secret = false;
   std::string renewed;
   std::string previous;
-  int shards = 1;
-  std::string order;
-  std::string voter_dc;
+  init::ClusterOptions cluster;
   init::CertificateOptions certificates;
 };
 
@@ -79,7 +79,8 @@ Report run_init(const InitArguments& arguments) {
       "Install the changed files of admin/ and prometheus/ again. No running node needs a change.\n";
   if (!arguments.added.empty()) {
     const cluster::Node host = init::parse_host(arguments.added);
-    return update_report(directory, init::add_host(directory, host, arguments.order, arguments.certificates.days),
+    return update_report(directory,
+                         init::add_host(directory, host, arguments.cluster.order, arguments.certificates.days),
                          start + lists);
   }
   if (!arguments.removed.empty()) {
@@ -89,12 +90,11 @@ Report run_init(const InitArguments& arguments) {
   }
   init::NodeList hosts(arguments.hosts.size());
   std::ranges::transform(arguments.hosts, hosts.begin(), init::parse_host);
-  return init_report(directory,
-                     init::create_cluster(directory, arguments.previous, hosts, arguments.shards, arguments.order,
-                                          arguments.voter_dc, arguments.certificates),
-                     start + "Keep " + printable(directory) +
-                         " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
-                         "for /etc/capstan on the machine that takes the backups.\n");
+  return init_report(
+      directory, init::create_cluster(directory, arguments.previous, hosts, arguments.cluster, arguments.certificates),
+      start + "Keep " + printable(directory) +
+          " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
+          "for /etc/capstan on the machine that takes the backups.\n");
 }
 
 // These issue no certificate, and so take none of the other options.
@@ -123,11 +123,18 @@ Action define_init(CLI::App& command) {
   CLI::Option* const hosts =
       command.add_option("hosts", arguments->hosts, "Three or more of [NAME=]HOST[:PORT][@ZONE]; two with --voter-dc")
           ->check(check_init_host<init::parse_host>);
-  command.add_option("--shards", arguments->shards, "The initial number of shards")
+  command.add_option("--shards", arguments->cluster.shards, "The initial number of shards")
       ->check(CLI::Range(1, int{kSlots}))
       ->capture_default_str()
       ->needs(hosts);
-  command.add_option("--voter-dc", arguments->voter_dc, "For two sites: the data centre that votes")->needs(hosts);
+  command.add_option("--voter-dc", arguments->cluster.voter_dc, "For two sites: the data centre that votes")
+      ->needs(hosts);
+  command.add_option("--sentinel", arguments->cluster.master_name, "Serve Sentinel clients, under this master's name")
+      ->check([](const std::string& name) -> std::string {
+        const bool is_valid = !name.empty() && std::ranges::all_of(name, absl::ascii_isgraph);
+        return is_valid ? "" : "expected a name of printable ASCII characters, without spaces";
+      })
+      ->needs(hosts);
   command.add_option("--secrets-from", arguments->previous, "Keep the CA, passwords and backup key of this directory")
       ->check(CLI::ExistingDirectory)
       ->needs(hosts);
@@ -138,7 +145,7 @@ Action define_init(CLI::App& command) {
   add->check(check_init_host<init::parse_host>)->excludes(hosts);
   CLI::Option* const order =
       command
-          .add_option("--order", arguments->order,
+          .add_option("--order", arguments->cluster.order,
                       "The nodes' pipeline-order. Prefer a client per level; key is for a shared pipelining connection")
           ->check(CLI::IsMember({"connection", "key", "strong", "shard"}));
   command.add_option("--renew", arguments->renewed, "Copy this directory, with new certificates from its CA")
@@ -154,7 +161,7 @@ Action define_init(CLI::App& command) {
   command.callback([arguments] {
     const bool is_new =
         (arguments->added + arguments->removed + arguments->renewed).empty() && !arguments->rotates_secret;
-    if (is_new && arguments->hosts.size() < cluster::kDefaultReplicas && arguments->voter_dc.empty())
+    if (is_new && arguments->hosts.size() < cluster::kDefaultReplicas && arguments->cluster.voter_dc.empty())
       throw CLI::ValidationError(
           "init needs three or more hosts, so that one may fail, or else --voter-dc, --add, --remove, --renew or "
           "--rotate-secret");

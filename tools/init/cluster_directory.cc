@@ -26,6 +26,8 @@ namespace fs = std::filesystem;
 constexpr char kPrometheusPassword[] = "prometheus/capstan-password";
 constexpr char kPrometheusTargets[] = "prometheus/capstan-nodes.yml";
 constexpr char kSharedNames[] = "shared-names";
+constexpr char kMasterName[] = "sentinel-master";
+constexpr char kSentinelPassword[] = "sentinel-password";
 constexpr const char* kSecrets[] = {"password", "cluster-secret", "backup.key", kPrometheusPassword};
 
 std::string read_required(const fs::path& path) {
@@ -39,6 +41,8 @@ Files read_shared_files(const fs::path& directory) {
   Files files;
   for (const char* name : {"ca.crt", "ca.key"}) files[name] = read_required(directory / name);
   for (const char* name : kSecrets) files[name] = read_required(directory / name);
+  if (!exists(directory / kMasterName)) return files;
+  for (const char* name : {kMasterName, kSentinelPassword}) files[name] = read_required(directory / name);
   return files;
 }
 
@@ -146,12 +150,15 @@ class Issuer {
   int days_;
 };
 
-Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node& node,
-                 const std::string& cluster_lines) {
-  if (node.name == "prometheus" || node.name == "admin" || node.name == kSharedNames || shared.contains(node.name))
+Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node& node, std::string cluster_lines) {
+  if (node.name == "prometheus" || node.name == "admin" || node.name == kSharedNames || node.name == kMasterName ||
+      node.name == kSentinelPassword || shared.contains(node.name))
     throw std::runtime_error("a node cannot be called " + node.name + ", because init writes a file of that name");
   const std::string_view password = trim_spaces(shared.at("password"));
   if (password.find_first_of("\r\n") != std::string_view::npos) throw std::runtime_error("password has several lines");
+  if (shared.contains(kMasterName))
+    cluster_lines +=
+        sentinel_lines(node, trim_spaces(shared.at(kMasterName)), trim_spaces(shared.at(kSentinelPassword)));
   Files files = issuer.certificate_files(node);
   for (const char* name : {"ca.crt", "password", "cluster-secret"}) files[name] = shared.at(name);
   files["capstan.conf"] = server_config(node, issuer.hosts_of(node), cluster_lines,
@@ -202,21 +209,27 @@ void require_secret_file(const fs::path& folder) {
 
 }  // namespace
 
-NodeList create_cluster(const fs::path& directory, const fs::path& previous, const NodeList& hosts, int shards,
-                        const std::string& order, const std::string& voter_dc, const CertificateOptions& options) {
+NodeList create_cluster(const fs::path& directory, const fs::path& previous, const NodeList& hosts,
+                        const ClusterOptions& cluster, const CertificateOptions& options) {
   NodeList nodes;
   for (const cluster::Node& host : hosts) append_node(nodes, host);
   Files files = previous.empty() ? new_shared_files() : read_shared_files(previous);
   const Issuer issuer(files, previous, options);
   issuer.put_shared_names(files);
+  if (!cluster.master_name.empty()) {
+    files[kMasterName] = cluster.master_name + "\n";
+    files.try_emplace(kSentinelPassword, random_secret() + "\n");
+  }
+  if (files.contains(kMasterName) && cluster.shards > 1)
+    throw std::runtime_error("Sentinel clients need a cluster with one shard");
   files["cluster-secret"] = random_secret() + "\n";  // keeps out a surviving node of the previous cluster
   files["admin/ca.crt"] = files["prometheus/capstan-ca.crt"] = files.at("ca.crt");
   files["admin/backup.key"] = files.at("backup.key");
   files["admin/admin.conf"] = admin_config(nodes, trim_spaces(files.at("password"))) + "key-file backup.key\n";
   files["prometheus/prometheus.yml"] = prometheus_config();
   files[kPrometheusTargets] = prometheus_targets(nodes);
-  const std::string lines =
-      bootstrap_lines(nodes, shards) + site_lines(nodes, voter_dc) + scope_lines("cluster") + order_lines(order);
+  const std::string lines = bootstrap_lines(nodes, cluster.shards) + site_lines(nodes, cluster.voter_dc) +
+                            scope_lines("cluster") + order_lines(cluster.order);
   for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, issuer, node, lines));
   write_new_directory(directory, files);
   return nodes;

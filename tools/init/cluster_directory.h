@@ -19,6 +19,14 @@ struct CertificateOptions {
   std::vector<std::string> shared_names;
 };
 
+// Empty strings stand for the defaults.
+struct ClusterOptions {
+  int shards = 1;
+  std::string order;        // a value of `pipeline-order`
+  std::string voter_dc;     // by default, all replicas vote
+  std::string master_name;  // for Sentinel clients; by default, there is no sentinel port
+};
+
 // A change to an existing directory. Paths are relative to it.
 struct Update {
   NodeList nodes;  // those whose folders are to be installed
@@ -27,11 +35,10 @@ struct Update {
   std::string set_aside = {};        // the new name of a removed node's folder
 };
 
-// With `previous`, the cluster keeps the CA, the passwords, the backup key and the shared names of that directory.
-// `order` is a value of `pipeline-order`, or empty for the default. If `voter_dc` is empty, all replicas vote.
+// With `previous`, the cluster keeps the CA, the passwords, the backup key, the shared names and the master's name of
+// that directory.
 NodeList create_cluster(const std::filesystem::path& directory, const std::filesystem::path& previous,
-                        const NodeList& hosts, int shards, const std::string& order, const std::string& voter_dc,
-                        const CertificateOptions& options);
+                        const NodeList& hosts, const ClusterOptions& cluster, const CertificateOptions& options);
 // Adds a node that joins the running cluster: its folder, and its address in the other files.
 // An empty `order` stands for that of the first node, whose `command-scope` and quorums are copied too.
 Update add_host(const std::filesystem::path& directory, const cluster::Node& host, const std::string& order, int days);

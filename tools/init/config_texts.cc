@@ -1,5 +1,6 @@
 #include "tools/init/config_texts.h"
 
+#include <absl/strings/escaping.h>
 #include <absl/strings/substitute.h>
 
 #include <map>
@@ -39,6 +40,13 @@ cluster-secret-file /etc/capstan/cluster-secret
 cluster me $5
 $6)";
 
+constexpr char kSentinelLines[] = R"(
+# For Sentinel clients. The password opens only this port, which gives no access to data.
+tls-sentinel-port $0
+sentinel monitor $1 $2 $3 2
+sentinel sentinel-pass $4
+)";
+
 constexpr char kAdminConfig[] = R"(# Default options of capstan-admin. Paths start at this file's directory.
 nodes$0
 tls yes
@@ -67,6 +75,8 @@ std::string node_line(const cluster::Node& node) {
   return "cluster node " + node.name + " " + cluster::host_and_port(node.host, node.port) +
          (node.zone.empty() ? "" : " zone " + node.zone) + "\n";
 }
+
+std::string quoted_word(std::string_view word) { return '"' + absl::CHexEscape(std::string(word)) + '"'; }
 
 }  // namespace
 
@@ -111,6 +121,12 @@ std::string scope_lines(const std::string& scope) {
   if (scope.empty()) return "";
   return "\n# With `cluster`, CONFIG SET and CLIENT LIST, KILL and PAUSE cover all nodes.\ncommand-scope " + scope +
          "\n";
+}
+
+std::string sentinel_lines(const cluster::Node& node, std::string_view master_name, std::string_view password) {
+  const int port = node.port + kSentinelPortOffset;
+  if (port > UINT16_MAX) throw std::runtime_error("with a sentinel port, a node's port must be at most 45535");
+  return absl::Substitute(kSentinelLines, port, quoted_word(master_name), node.host, node.port, quoted_word(password));
 }
 
 // A name is not bound, because Debian resolves a machine's own name to 127.0.1.1.

@@ -11,6 +11,7 @@ std::string join_lines(const cluster::Node& node, std::span<const cluster::Node>
 std::string site_lines(std::span<const cluster::Node> nodes, const std::string& voter_dc);  // nothing if that is empty
 std::string order_lines(const std::string& order);  // only a comment if `order` is empty
 std::string scope_lines(const std::string& scope);  // nothing if `scope` is empty
+std::string sentinel_lines(const cluster::Node& node, std::string_view master_name, std::string_view password);
 
 // `hosts` are the names and addresses by which clients reach the node.
 std::string server_config(const cluster::Node& node, std::span<const std::string> hosts,

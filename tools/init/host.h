@@ -8,6 +8,7 @@ namespace capstan::tools::init {
 // Added to a node's client port.
 inline constexpr int kRedirectPortOffset = 1000;
 inline constexpr int kHttpPortOffset = 2000;
+inline constexpr int kSentinelPortOffset = 20000;
 
 // Parses [NAME=]HOST[:PORT][@ZONE], and throws if it is malformed. The parts of the result need no quoting in a
 // configuration file, a certificate or a path.

@@ -41,6 +41,26 @@ def test_an_added_node_gets_the_scope_of_its_cluster(context):
             assert "".join(re.findall(r"command-scope.*\n", (folder / name / "n4/capstan.conf").read_text())) == line
 
 
+def test_sentinel_settings_reach_added_nodes_and_successors(context):
+    with scratch_folder() as folder:
+        first, successor, refused = folder / "first", folder / "successor", folder / "refused"
+        init(context, first, "a", "[::2]:7000", "c", "--sentinel", 'my"master')
+        (first / "sentinel-password").write_text('two "words"\r\n')
+        init(context, first, "--add", "d")
+        init(context, successor, "x", "y", "z", "--secrets-from", first)
+        assert "tls-sentinel-port 27000" in files(first)["n2/capstan.conf"].splitlines()
+        check_node(context, first / "n2", first, "-verify_ip", "::2")
+        for directory, name, host in (first, "n4", "d"), (successor, "n1", "x"):
+            check_node(context, directory / name, directory, "-verify_hostname", host)
+            assert re.findall(r"(?m)^\S*sentinel.*", files(directory)[name + "/capstan.conf"]) == [
+                "tls-sentinel-port 26379", rf'sentinel monitor "my\"master" {host} 6379 2',
+                r'sentinel sentinel-pass "two \"words\""']
+        for words, cause in ((["c", "--sentinel", "a b"], "without spaces"), (["c:50000", "--sentinel", "m"], "45535"),
+                             (["c", "--secrets-from", first, "--shards", 2], "one shard")):
+            done = admin(context, "init", "--dir", refused, "a", "b", *words)
+            assert done.returncode != 0 and cause in done.stderr and not refused.exists(), done
+
+
 def test_the_order(context):
     def orders(directory):
         paths = sorted(directory.glob("n*/capstan.conf"))

@@ -7,6 +7,7 @@ import contextlib
 import pathlib
 import re
 import subprocess
+import sys
 
 from testbed.harness import wait_for
 from testbed.machines.machines import machines
@@ -19,6 +20,18 @@ PAGES = ("docs/guide/production.md", "docs/reference/runbook.md")
 ADMIN, REDIS = "10.0.0.10", "10.0.0.9"
 AT_REDIS = f"REDISCLI_AUTH=REDIS_PASSWORD redis-cli -h {REDIS} "
 AT_CLUSTER = "REDISCLI_AUTH=APP_PASSWORD redis-cli --user app --tls --cacert cluster/ca.crt -h 10.0.0.%d "
+SENTINEL_CLIENTS = """
+from redis.sentinel import Sentinel
+tls = {"ssl": True, "ssl_ca_certs": "cluster/ca.crt"}
+app, cache = ({"username": user, "password": user.upper() + "_PASSWORD"} for user in ("app", "cache"))
+for login in app, cache, {"password": open("cluster/sentinel-password").read().strip()}:
+    sentinel = Sentinel([(f"10.0.0.{number}", 26379) for number in (1, 2, 3)], sentinel_kwargs={**tls, **login})
+    events = sentinel.sentinels[0].pubsub()
+    events.subscribe("+switch-master")
+    assert events.get_message(timeout=60)["type"] == "subscribe"
+    count = sentinel.master_for("mymaster", **tls, **app).incr("cache:logins")
+print(count)
+"""
 
 
 def blocks_of(pages, folder):
@@ -109,6 +122,16 @@ def test_the_start(context):
         reader.rotate_the_secret(1, 2, 3)
 
 
+def test_sentinel_clients_find_the_master(context):
+    with after_installing(context) as reader:
+        reader.follow("Start a secure cluster")
+        reader.follow("Connect an application")
+        assert reader.run(f"{sys.executable} - <<'END'\n{SENTINEL_CLIENTS}END") == "3"
+        assert "NOPERM" in reader.run(AT_CLUSTER % 1 + "-p 26379 SENTINEL FAILOVER mymaster")
+        at_data = "REDISCLI_AUTH=$(cat cluster/sentinel-password) redis-cli --tls --cacert cluster/ca.crt -h 10.0.0.1 "
+        assert "NOAUTH" in reader.run(at_data + "GET cache:logins 2>&1")
+
+
 def test_the_later_pages_work_on_a_secure_cluster(context):
     with after_installing(context) as reader:
         reader.follow("Start a secure cluster")
@@ -131,7 +154,8 @@ def test_names_ipv6_and_lost_disks(context):
           ssh 10.0.0.$i "ip address add fd00::$i/64 dev eth0 nodad; echo 10.0.0.1 db.example.test >/etc/hosts"; done
           ssh 10.0.0.1 'echo 127.0.1.1 db.example.test >/etc/hosts'""")
         hosts = "db.example.test@eu/a [fd00::2]:6380@eu/b 10.0.0.3@eu/c --shards 2"
-        reader.blocks = [(title, block.replace("10.0.0.1 10.0.0.2 10.0.0.3", hosts)) for title, block in reader.blocks]
+        reader.blocks = [(title, block.replace("--sentinel mymaster 10.0.0.1 10.0.0.2 10.0.0.3", hosts))
+                         for title, block in reader.blocks]
         assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
         curl = "curl -sSg --cacert cluster/ca.crt -u prometheus:$(cat cluster/prometheus/capstan-password) https://"
         for address in ("db.example.test:8379", "[fd00::2]:8380"):
