@@ -21,6 +21,7 @@ enum class Capability : ProtocolVersion {
   kSentinelUsers = 9,    // nodes tell each other whether a client's host uses their sentinel port
   kClockChecks = 9,      // nodes compare their system clocks
   kUserIds = 9,          // the names of STRONG ID belong to a user
+  kKeyRules = 9,         // the cluster map may hold maxmemory-patterns, and patterns that require a level
   kLastResorts = 9,      // a node announces that it should lead only if no other can
 };
 

@@ -15,6 +15,7 @@
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/misplaced_level.h"
+#include "server/table/required_levels.h"
 
 namespace capstan {
 namespace {
@@ -288,7 +289,8 @@ Consistency CommandChecks::level_of(const Session& session, const Request& reque
   const bool local_reads = session.has(kLocalReads) && session.listener != ListenerKind::kRedirect;
   // Only a leader lets a command wait, so XREAD BLOCK keeps its usual level. In a transaction it does not wait.
   if (local_reads && (request.spec->flags & kReadonly) != 0 &&
-      (session.has(kInMulti) || !may_block(*request.spec, request.words))) {
+      (session.has(kInMulti) || !may_block(*request.spec, request.words)) &&
+      check_required_levels(host_.settings().levels, Level::kLocal, *request.spec, request.words)) {
     return {{Level::kLocal}};
   }
   return rules_.configured_level(*request.spec, request.words, session.user_level);
@@ -296,7 +298,7 @@ Consistency CommandChecks::level_of(const Session& session, const Request& reque
 
 // The strongest level among the commands. A level on MULTI or EXEC stands in for the commands that name none. With
 // watched keys EXEC counts as a command, so that no key pattern weakens a compare-and-set. The pattern of a
-// watched key can strengthen a user's level.
+// watched key can strengthen a user's level, and any default level if it is required.
 Consistency CommandChecks::level_of_transaction(const Session& session, const Request& exec) const {
   const std::optional<Consistency>& named = session.queue_named_level;
   const std::optional<Consistency>& by_default = session.queue_default_level;
@@ -305,13 +307,29 @@ Consistency CommandChecks::level_of_transaction(const Session& session, const Re
   Consistency level = exec_counts ? level_of(session, exec) : named ? *named : *by_default;
   if (named) rules_.strengthen(level, *named);
   if (by_default && !exec.own_level) rules_.strengthen(level, *by_default);
-  if (session.user_level == nullptr || session.has(kOwnLevel) || exec.own_level || session.multi_named_level)
-    return level;
+  if (session.has(kOwnLevel) || exec.own_level || session.multi_named_level) return level;
   for (const WatchedKey& key : session.watched.keys()) {
-    const Consistency* const match = host_.settings().levels.match(key.name);
-    if (match != nullptr && match->level < level.level) rules_.strengthen(level, *match);
+    const LevelPolicy::Rule* const rule = host_.settings().levels.patterns().match(key.name);
+    if (rule != nullptr && (session.user_level != nullptr || rule->is_required) &&
+        rule->consistency.level < level.level)
+      rules_.strengthen(level, rule->consistency);
   }
   return level;
+}
+
+Result<> CommandChecks::check_level(const Session& session, const Request& request) const {
+  const LevelPolicy& policy = host_.settings().levels;
+  const Level level = request.consistency.level;
+  if (!request.spec->is(kRunsTransaction) || !session.has(kInMulti) || session.queue_failed)
+    return check_required_levels(policy, level, *request.spec, request.words);
+  for (const TransactionCommand& queued : session.queue) {
+    if (Result<> allowed = check_required_levels(policy, level, *queued.spec, queued.arguments.words()); !allowed)
+      return allowed;
+  }
+  for (const WatchedKey& key : session.watched.keys()) {
+    if (Result<> allowed = check_required_level(policy, level, key.name); !allowed) return allowed;
+  }
+  return {};
 }
 
 // A restore syncs at its end.

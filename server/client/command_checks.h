@@ -42,6 +42,8 @@ class CommandChecks {
 
   Consistency level_of(const Session& session, const Request& request) const;
   Consistency level_of_transaction(const Session& session, const Request& exec) const;
+  // Fails if a key of the request, or of the transaction that it runs, requires a stronger level than it has.
+  Result<> check_level(const Session& session, const Request& request) const;
   // Whether the request is a write on a single node, and its reply has to wait for a sync although `appendfsync` is
   // `everysec`. Precondition: the request has its level, before any promotion to STRONG.
   bool awaits_sync(const Session& session, const Request& request) const;

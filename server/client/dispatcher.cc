@@ -21,6 +21,7 @@
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
+#include "server/table/required_levels.h"
 
 namespace capstan {
 namespace {
@@ -199,8 +200,11 @@ void Dispatcher::take_level_prefix(Parsed& parsed) {
   // These flags only choose a level, and a prefix or the connection's own level takes precedence.
   if ((session.flags & ~(kOwnLevel | kLocalReads | kUserOptions)) != 0 || (host_.flags() & ~kLevelRules) != 0)
     return false;
-  return parsed.shard_id != kNoShard &&
-         (parsed.level || (session.has(kOwnLevel) && is_fast_level(session.consistency)));
+  if (parsed.shard_id == kNoShard || !(parsed.level || (session.has(kOwnLevel) && is_fast_level(session.consistency))))
+    return false;
+  const LevelPolicy& policy = host_.settings().levels;
+  const Level level = parsed.level ? parsed.level->level : session.consistency.level;
+  return !policy.may_refuse(level) || check_required_levels(policy, level, *parsed.spec, parsed.command).ok();
 }
 
 void Dispatcher::limit_fast_path(ListenerKind listener, size_t commands) {
@@ -469,6 +473,12 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   const CommandSpec& spec = *request.spec;
   request.consistency =
       spec.is(kRunsTransaction) ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
+  if (host_.settings().levels.may_refuse(request.consistency.level)) {
+    if (const Result<> allowed = checks_.check_level(session, request); !allowed) {
+      checks_.reject(connection, allowed.error().message, &spec);
+      return true;
+    }
+  }
   const bool reads_digests = spec.is(kWatchesKeys) || (spec.is(kRunsTransaction) && !session.watched.empty());
   session.library.fit_timeout(request.consistency, host_.settings());
   rules_.complete(request.consistency,

@@ -72,6 +72,8 @@ void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::st
                                       monitor_line(wall_us(), call.selected_database(), "lua", call.args));
 }
 
+const LevelPolicy& ScriptServices::levels() const { return host_.settings().levels; }
+
 TrafficSampler* ScriptServices::traffic_sampler() { return host_.traffic_sampler(); }
 
 void ScriptServices::script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) {

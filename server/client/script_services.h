@@ -29,6 +29,7 @@ class ScriptServices final : public ScriptHost {
   void script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) override;
   void spread_script(std::string_view source) override;
   size_t count_receivers(std::string_view channel, bool sharded) const override;
+  const LevelPolicy& levels() const override;
   bool lacks_min_replicas(ShardId shard) const override;
   FutureReply run_without_client(Call& call) override;
 

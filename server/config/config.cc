@@ -400,4 +400,13 @@ std::vector<std::pair<std::string, std::string>> matching_values(const Settings&
   return found;
 }
 
+Result<> check_known_to_all(const Settings& settings, const Directive& directive, const ActiveProtocol& protocol) {
+  const bool is_new = directive.name == "maxmemory-patterns" ||
+                      (directive.name == "consistency" &&
+                       std::ranges::any_of(settings.levels.patterns(), &LevelPolicy::Rule::is_required));
+  if (!is_new || protocol.supports(Capability::kKeyRules)) return {};
+  return Error{ErrorCode::kInvalid,
+               "ERR this value of " + std::string(directive.name) + " can be set once all nodes are upgraded"};
+}
+
 }  // namespace capstan

@@ -13,6 +13,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/protocol_version.h"
 #include "base/result.h"
 #include "server/config/cluster_secret_files.h"
 #include "server/config/directives.h"
@@ -73,6 +74,8 @@ std::vector<std::string_view> secret_arguments(std::span<const std::string_view>
 
 // CONFIG SET: pairs of name and value, all or none. The error is ready to be replied ("ERR …").
 Result<Settings> change_settings(const Settings& old, std::span<const std::string_view> pairs);
+// Fails if the directive's value must not enter the cluster map yet, because an older node would ignore it.
+Result<> check_known_to_all(const Settings& settings, const Directive& directive, const ActiveProtocol& protocol);
 
 // CONFIG GET: the names that match the patterns and their values, each once. A pattern without wildcards is answered
 // with the name as it was written.

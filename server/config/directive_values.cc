@@ -139,7 +139,8 @@ Result<> choose_memory(Settings& settings, uint64_t machine_memory_bytes) {
     settings.dirty_memory = std::min(std::max(machine_memory_bytes / 8, 256 * kMebibyte), settings.cache_memory / 2);
   }
   if (settings.dirty_memory > settings.cache_memory) return wrong("dirty-memory must not exceed cache-memory");
-  if (const uint64_t limit = settings.eviction.max_bytes; limit != 0 && limit < settings.cache_memory) {
+  if (const uint64_t limit = settings.eviction.max_bytes;
+      limit != 0 && limit < settings.cache_memory && !settings.eviction.is_confined()) {
     settings.cache_memory = std::max(limit, kMebibyte);
     settings.dirty_memory = std::min(settings.dirty_memory, settings.cache_memory / 2);
   }

@@ -93,6 +93,7 @@ class TurnContext {
     Call call = make_call(spec, words, database, task.options, writer, nullptr);
     call.caller = task.caller.get();
     call.client = task.reply_to.client;
+    call.level = task.level();
     call.importer = task.consistency.importer;
     call.reply_route = reply_route(task);
     return call;

@@ -22,6 +22,7 @@ class TaskRunner {
   CommandResult run(Shard& shard, Call& call, const BasicConsistency& consistency) {
     if (wanted_events_ == 0 && !consistency.write.is_set() && (call.spec->flags & kScripting) == 0) [[likely]]
       return shard.commands().run(call, consistency.level);
+    call.level = consistency.level;
     return run_and_notify(shard, call, consistency, false);
   }
   CommandResult run(Task& task, Shard& shard, resp::OutputBuffer& out);

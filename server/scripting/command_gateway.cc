@@ -10,6 +10,7 @@
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
 #include "server/table/request_guard.h"
+#include "server/table/required_levels.h"
 #include "server/table/router.h"
 
 namespace capstan::scripting {
@@ -119,6 +120,12 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   const CommandSpec* const spec = find(words);
   if (const std::string error = refusal(spec, words); !error.empty()) {
     writer.error(error);
+    return reply_.view();
+  }
+  if (const Result<> allowed = check_required_levels(host_.levels(), script_.level, *spec, words); !allowed) {
+    // As at the limit of its memory, the whole request is refused, and its writes are dropped.
+    script_.eval().memory().stop(allowed.error().message, false);
+    writer.error(allowed.error().message);
     return reply_.view();
   }
   if (shard_->reach.other_shards && spec->scope != Scope::kConnection &&

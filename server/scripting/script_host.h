@@ -12,6 +12,7 @@
 
 namespace capstan {
 
+class LevelPolicy;
 class TrafficSampler;
 namespace acl {
 struct Denial;
@@ -29,6 +30,7 @@ class ScriptHost {
   // EVAL has stored a script in one shard. EVALSHA should soon find it whichever keys it names.
   virtual void spread_script(std::string_view source) = 0;
   virtual size_t count_receivers(std::string_view channel, bool sharded) const = 0;
+  virtual const LevelPolicy& levels() const = 0;
   virtual bool lacks_min_replicas(ShardId shard) const = 0;
 
   // Set in a later loop iteration.

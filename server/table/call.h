@@ -22,6 +22,7 @@ class Node;
 class Router;
 class ScriptEngine;
 struct RequestId;
+enum class Level : uint8_t;
 namespace acl {
 class User;
 struct ScriptCaller;
@@ -89,6 +90,7 @@ struct Call {
   uint8_t reply_route = 0;     // ReplyRoute
   bool can_postpone = true;    // its evaluation may be dropped and repeated for the sake of memory
   bool may_set_aside = false;  // a read of cold data ends it with kFetch (cold_attempt.h)
+  Level level = {};            // of a script and its commands
   int64_t now_ms = 0;          // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
   Evaluation* evaluation = nullptr;

@@ -245,6 +245,8 @@ std::optional<size_t> find_final_consistency(std::span<const std::string_view> w
 }
 
 Result<> LevelPolicy::add(std::span<const std::string_view> words) {
+  const bool is_required = !words.empty() && same_word(words.back(), "required");
+  if (is_required) words = words.first(words.size() - 1);
   // Without any level, the error names the word that stands in its place.
   const bool has_pattern =
       words.size() >= 2 && (parse_level(words[1]) || (!parse_level(words[0]) && find_option(words[1]) == nullptr));
@@ -252,9 +254,11 @@ Result<> LevelPolicy::add(std::span<const std::string_view> words) {
   if (!parsed) return parsed.error();
   const Consistency& consistency = *parsed;
   if (!has_pattern) {
+    if (is_required) return invalid("only a pattern can require a level; * matches all keys");
     fallback_ = consistency;
   } else {
-    patterns_.push_back({std::string(words[0]), consistency});
+    patterns_.push_back({std::string(words[0]), consistency, is_required});
+    if (is_required) strongest_required_ = std::min(strongest_required_, consistency.level);
   }
   return {};
 }

@@ -89,14 +89,18 @@ class LevelPolicy {
   struct Rule {
     std::string pattern;
     Consistency consistency;
+    bool is_required = false;  // requests at a weaker level are refused (required_levels.h)
     bool operator==(const Rule&) const = default;
   };
 
-  // The words of one directive: `strong`, `eventual w=1`, `session:* eventual w=1`. Errors name the word.
+  // The words of one directive: `strong`, `eventual w=1`, `session:* eventual w=1`, `lock:* strong required`. Errors
+  // name the word.
   Result<> add(std::span<const std::string_view> words);
 
   const Consistency& fallback() const { return fallback_; }
   bool has_patterns() const { return !patterns_.empty(); }
+  // Whether any pattern requires a stronger level.
+  bool may_refuse(Level level) const { return level > strongest_required_; }
   // By key; nullptr if no pattern matches.
   const Consistency* match(std::string_view key) const;
   const resp::GlobRules<Rule>& patterns() const { return patterns_; }
@@ -104,6 +108,7 @@ class LevelPolicy {
  private:
   Consistency fallback_;
   resp::GlobRules<Rule> patterns_;
+  Level strongest_required_ = Level::kLocal;
 };
 
 // Which requests of a pipeline keep their order (docs/reference/ordering.md, "Order within a connection").

@@ -18,6 +18,7 @@ bool ignores_maxmemory(ServerConnection& server) try {
 
 // The user may lack CONFIG GET, or rename-command may have removed it.
 EvictionLimit configured_limit(ServerConnection& server) try {
+  if (!server.config("maxmemory-patterns").value_or("").empty()) return {};
   return {std::stoull(server.config("maxmemory").value_or("0")), server.config("maxmemory-policy").value_or("")};
 } catch (const ReplyError&) {
   std::map<std::string, std::string> memory = server.info("memory");
@@ -25,7 +26,7 @@ EvictionLimit configured_limit(ServerConnection& server) try {
   return {std::stoull(memory["maxmemory"]), memory["maxmemory_policy"]};
 }
 
-// nullopt: this node evicts nothing.
+// nullopt: this node evicts nothing, or only the keys of maxmemory-patterns.
 std::optional<EvictionLimit> eviction_limit(ServerConnection& server) {
   EvictionLimit limit = configured_limit(server);
   if (limit.bytes == 0 || limit.policy == "noeviction" || ignores_maxmemory(server)) return std::nullopt;

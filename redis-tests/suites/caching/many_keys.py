@@ -95,6 +95,24 @@ def test_maxmemory_also_evicts_the_keys_beyond_the_index(context):
         assert old < KEYS // 4, old
 
 
+def test_patterns_confine_the_keys_beyond_the_index_too(context):
+    """Overwrites and deletions must not make the cache look larger than it is."""
+    with SmallNodes(context, MEMORY_MIB) as nodes:
+        server = nodes.single({**ROOMY, "maxmemory-patterns": "{old* {new*"})
+        write(server, "own", 3 * KEYS)
+        write(server, "old", KEYS)
+        limit = KEYS * shared["key_bytes"]
+        server.call("CONFIG", "SET", "maxmemory", limit + limit // 100)
+        for _ in range(3):
+            write(server, "old", KEYS)
+            run_all(server, [("DEL", *names) for names in batches("old", KEYS)])
+            write(server, "old", KEYS)
+        assert info_number(server, "evicted_keys") == 0
+        write(server, "new", 2 * KEYS)
+        wait_for(lambda: server.call("DBSIZE").value <= 4.2 * KEYS, "the excess is evicted", DEADLINE_S)
+        assert surviving(server, "own", 3 * KEYS) == 3 * KEYS and server.call("DBSIZE").value > 3.98 * KEYS
+
+
 def test_a_rolling_restart_with_less_memory_keeps_all_keys(context):
     context.require_deep()
     with SmallNodes(context, MEMORY_MIB) as nodes:

@@ -166,6 +166,19 @@ def test_old_nodes_parse_every_acl_rule(context):
 
 
 @needs_release(LAST_RELEASE)
+def test_key_rules_wait_for_the_last_node(context):
+    cluster = released_cluster(context, 1)
+    upgrade(context, cluster, cluster.nodes[0])
+    settings = [("maxmemory-patterns", "cache:*"), ("consistency", "lock:* strong required")]
+    for setting in settings:
+        assert b"all nodes are upgraded" in cluster.nodes[0].call("CAPSTAN", "CONFIG", "SET", *setting).value
+    for node in cluster.nodes[1:]:
+        upgrade(context, cluster, node)
+    for setting in settings:
+        wait_for(lambda: not cluster.nodes[0].call("CAPSTAN", "CONFIG", "SET", *setting).is_error, "it is accepted", 60)
+
+
+@needs_release(LAST_RELEASE)
 def test_a_split_runs_between_mixed_versions(context):
     cluster = released_cluster(context, 2)
     write(cluster.nodes[0], "STRONG", creations("old:"))

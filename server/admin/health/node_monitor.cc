@@ -35,13 +35,13 @@ Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
   return {merge_setup(rows, map), std::move(missing), node_versions(rows)};
 }
 
-// `maxmemory` is 0 if the node evicts nothing.
+// `maxmemory` is 0 if the node evicts nothing, or only the keys of maxmemory-patterns.
 Row eviction_row(const NodeReport& report) {
   const auto ignores_limit = [](const ShardReport& replica) {
     return replica.stats.figures["maxmemory_unconfirmed_shards"] != 0;
   };
   const auto& options = report.settings->eviction;
-  const bool evicts = options.evicts() && std::ranges::none_of(report.replicas(), ignores_limit);
+  const bool evicts = options.endangers_data() && std::ranges::none_of(report.replicas(), ignores_limit);
   return Row()
       .set("maxmemory", evicts ? options.max_bytes : 0)
       .set("policy", options.policy.name)

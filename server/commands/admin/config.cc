@@ -122,6 +122,8 @@ void set_on_cluster(Node& node, const std::shared_ptr<const ConfigChange>& chang
   for (auto rest = change->pairs.words(); !rest.empty(); rest = rest.subspan(2)) {
     const Directive& directive = *find_directive(rest[0]);
     if (!directive.is_shared()) continue;
+    if (const Result<> known = check_known_to_all(*wanted, directive, node.active_protocol()); !known)
+      return send_outcome(send, known);
     const std::string name(directive.name);
     const std::string& value = values[name] = wanted->values[directive_number(directive)];
     is_in_effect &= value == old->values[directive_number(directive)] && agent.map() &&

@@ -154,11 +154,11 @@ Outcome help(Call& call) {
 
 constexpr std::string_view kGatherTips = "nondeterministic_output request_policy:all_shards response_policy:special";
 
-// Replies one row: the node's maxmemory (0 if the shard does not evict), its policy, the bytes of all keys, the bytes
+// Replies one row: the node's maxmemory (0 unless it endangers data), its policy, the bytes of all keys, the bytes
 // of those that the policy cannot evict, and whether all keys have been measured. The sizes then err high.
 Outcome rdb_usage(Call& call) {
   const auto& catalog = dynamic_cast<const KeyCatalog&>(*call.eval().usage());
-  const bool evicts = catalog.enabled() && catalog.options().evicts();
+  const bool evicts = catalog.enabled() && catalog.options().endangers_data();
   resp::Writer& reply = call.reply();
   reply.array(1);
   reply.array(5);

@@ -37,7 +37,7 @@ void reset_idle_times(lmdb_store::RowCache& rows, std::string_view ids) {
 }  // namespace
 
 void KeyCatalog::configure(const EvictionOptions& options) {
-  if (options.policy.name != options_.policy.name) index_.reset();
+  if (options.policy.name != options_.policy.name || options.patterns != options_.patterns) index_.reset();
   options_ = options;
 }
 
@@ -113,7 +113,8 @@ void KeyCatalog::on_applied(const Record& record) {
   for (const Database database : record.clears) {
     if (!index_ || database >= kUserDatabases) continue;
     index_->erase_database(database);
-    if (shard_.keyspace->slots().keys(database) > 0) restart_scan();  // concurrent writes have survived
+    const bool has_survivors = shard_.keyspace->slots().keys(database) > 0;  // of concurrent writes
+    if (has_survivors || (options_.is_confined() && unindexed_.has_any())) restart_scan();
   }
   // The keys that arrive after a partition are not more recent than those in use.
   const bool may_be_old = shard_.member && !record.dot.log.agreed() && record.hlc.ms() != 0;
@@ -138,8 +139,11 @@ void KeyCatalog::on_applied(const Record& record) {
 }
 
 void KeyCatalog::follow_key(const KeyEffect& effect, int64_t age_s) {
+  if (!options_.covers(effect.key)) return;
   const KeyRef key(effect.database, effect.key);
   const EvictionIndex::Entry* const old = index_->find(catalog_id(key));
+  // count_unindexed() includes the keys outside the patterns, so it cannot tell whether this key is new.
+  if (old == nullptr && options_.is_confined()) unindexed_.forget_written();
   store(key, old == nullptr ? ranking_.rank_of({age_s, std::nullopt}) : ranking_.after_use(old->rank));
 }
 
@@ -184,6 +188,7 @@ void KeyCatalog::store(const KeyRef& key, uint32_t rank, Origin origin) try {
   const bool pinned = is_pinned(info.expire_at_ms);
   if (!admits(row->sort_key, size, pinned, origin))
     return origin == Origin::kScan ? unindexed_.add_scanned(bytes, pinned) : unindexed_.add_written(bytes, pinned);
+  if (origin == Origin::kScan && options_.is_confined()) unindexed_.forget_indexed();
   if (!size.complete) unmeasured_.try_emplace(row->sort_key, key.name);
   index_->put(row->sort_key, bytes, ranking_.with_expiry(rank, info.expire_at_ms), pinned);
 } catch (const lmdb_store::DamagedData&) {
@@ -288,6 +293,7 @@ bool KeyCatalog::scan_slice() try {
   std::vector<lmdb_store::ScannedKey> found;
   keyspace.scanner().scan(scan_database_, scan_position_, kSliceKeys, lmdb_store::kEverything, found, scan_position_);
   for (const lmdb_store::ScannedKey& scanned : found) {
+    if (!options_.covers(scanned.name)) continue;
     const KeyRef key(scan_database_, scanned.name);
     const uint64_t id = catalog_id(key);
     if (index_->find(id) != nullptr && shard_.shows(key.name)) continue;
@@ -370,7 +376,7 @@ bool KeyCatalog::still_out_of_memory() const {
   return pinned_bytes() + budget_->pinned_bytes_beside(shard_.id) > max_bytes();
 }
 
-// Two keys may share a sort key, so the TTL is checked again. A key that cannot be read leaves the index.
+// Two keys may share a sort key, so the name and the TTL are checked again. A key that cannot be read leaves the index.
 std::optional<std::string> KeyCatalog::evictable_name(uint64_t id) try {
   Keyspace& keyspace = *shard_.keyspace;
   const TableRow* row = keyspace.rows().cached_row(id);
@@ -383,7 +389,8 @@ std::optional<std::string> KeyCatalog::evictable_name(uint64_t id) try {
     row = keyspace.rows().cached_row(id);
   }
   if (row == nullptr) index_->erase(id);
-  if (row == nullptr || is_pinned(keyspace.reader().info(*row, 0).expire_at_ms)) return std::nullopt;
+  if (row == nullptr || !options_.covers(row->key()) || is_pinned(keyspace.reader().info(*row, 0).expire_at_ms))
+    return std::nullopt;
   return std::string(row->key());
 } catch (const lmdb_store::DamagedData&) {
   index_->erase(id);

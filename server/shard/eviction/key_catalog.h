@@ -1,5 +1,6 @@
 // Keeps a replica's EvictionIndex in step with its user keys: applied records and reads update it, and a background
-// scan adds the keys that were there before. Belongs to the shard's worker.
+// scan adds the keys that were there before. Belongs to the shard's worker. Keys outside maxmemory-patterns
+// are left out.
 //
 // The node's memory bounds its indexes (EvictionOptions::max_keys), but that bound evicts nothing. Further keys count
 // towards maxmemory as UnindexedKeys, and later scans bring them into the index as evictions make room.

@@ -41,6 +41,13 @@ void UnindexedKeys::add_written(uint64_t size, bool pinned) {
   if (is_scanning_) scanned_.of(pinned).add(size);
 }
 
+// The last key stays until the next scan, because it shows that there may be others.
+void UnindexedKeys::Sizes::forget_one() {
+  for (SizeHistogram* const sizes : {&evictable, &pinned}) {
+    if (sizes->keys() > 1) sizes->keep_smallest(sizes->keys() - 1);
+  }
+}
+
 void UnindexedKeys::trim(Counts existing) {
   measured_.evictable.keep_smallest(existing.evictable);
   measured_.pinned.keep_smallest(existing.pinned);

@@ -54,12 +54,23 @@ class UnindexedKeys {
   void add_written(uint64_t size, bool pinned);
   void trim(Counts existing);
 
+  // For a caller whose counts are only upper bounds. A key that may be one of these is about to be written or deleted,
+  // or a scan has put it into the index.
+  void forget_written() {
+    measured_.forget_one();
+    scanned_.forget_one();
+  }
+  void forget_indexed() { measured_.forget_one(); }
+  // Including those of the running scan.
+  bool has_any() const { return keys() + scanned_.evictable.keys() + scanned_.pinned.keys() != 0; }
+
  private:
   struct Sizes {
     SizeHistogram evictable;
     SizeHistogram pinned;
 
     SizeHistogram& of(bool is_pinned) { return is_pinned ? pinned : evictable; }
+    void forget_one();
   };
 
   Sizes measured_;

@@ -143,6 +143,8 @@ Outcome set_cluster_settings(Call& call) {
     if (directive == nullptr) continue;
     const Result<Settings> tried = change_settings(call.session->host.settings(), call.args.subspan(at, 2));
     if (!tried) return reply_error(call, tried.error().message);
+    if (const Result<> known = check_known_to_all(*tried, *directive, call.node->active_protocol()); !known)
+      return reply_error(call, known.error().message);
     // A list such as client-output-buffer-limit keeps the entries that the value does not name.
     if (directive->has(kListed) && !directive->has(kRepeated))
       entry->second = tried->values[directive_number(*directive)];

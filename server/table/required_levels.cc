@@ -1,0 +1,40 @@
+#include "server/table/required_levels.h"
+
+#include <format>
+
+#include "server/table/key_positions.h"
+
+namespace capstan {
+namespace {
+
+Result<> check_rule(const LevelPolicy::Rule& rule, Level level) {
+  constexpr size_t kShownBytes = 128;
+  if (!rule.is_required || level <= rule.consistency.level) return {};
+  return Error{ErrorCode::kInvalid,
+               std::format("ERR keys that match '{}' require the level {}, and this request has {}",
+                           rule.pattern.substr(0, kShownBytes), level_name(rule.consistency.level), level_name(level))};
+}
+
+}  // namespace
+
+Result<> check_required_level(const LevelPolicy& policy, Level level, std::string_view key) {
+  const LevelPolicy::Rule* const rule = policy.patterns().match(key);
+  return rule != nullptr ? check_rule(*rule, level) : Result<>();
+}
+
+Result<> check_required_levels(const LevelPolicy& policy, Level level, const CommandSpec& spec,
+                               std::span<const std::string_view> words) {
+  Result<> result;
+  if (!policy.may_refuse(level) || (spec.flags & kPubsub) != 0) return result;
+  if (spec.is(kSpansKeyspace) && (spec.flags & kWrite) != 0 && !spec.is(kSwapsDatabases)) {
+    for (const LevelPolicy::Rule& rule : policy.patterns()) {
+      if (result) result = check_rule(rule, level);
+    }
+  }
+  for_each_key(spec, words, [&](size_t key) {
+    if (result) result = check_required_level(policy, level, words[key]);
+  });
+  return result;
+}
+
+}  // namespace capstan
