@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "formats/feed/database_marks.h"
+#include "resp/glob.h"
 #include "tools/backup/held_ttls.h"
 #include "tools/backup/interrupt.h"
 #include "tools/backup/restored_size.h"
@@ -116,7 +117,26 @@ ChangeSink sink_into(std::vector<ShardLoader>& loaders) {
   };
 }
 
+ChangeSink only_selected(const RestoreRequest& request, ChangeSink sink) {
+  if (request.patterns.empty()) return sink;
+  return [&request, sink = std::move(sink)](SlotRange slots, int64_t time_ms, std::string_view changes) {
+    std::string selected;
+    Decoder in(changes);
+    for (Change change; change.decode(in);) {
+      if (change.database >= kUserDatabases || change.type == Change::Type::kClear || request.selects(change.key))
+        change.encode(selected);
+    }
+    if (!in.ok()) throw std::runtime_error("the change feed is malformed");
+    sink(slots, time_ms, selected);
+  };
+}
+
 }  // namespace
+
+bool RestoreRequest::selects(std::string_view key) const {
+  return patterns.empty() ||
+         std::ranges::any_of(patterns, [key](const auto& each) { return resp::glob_match(each, key); });
+}
 
 PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& request, FeedClient& target,
                                 const Progress& progress) {
@@ -177,7 +197,7 @@ bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore&
   };
   const auto verify_while_loading = [&] {
     try {
-      return verify_and_measure(store, false, prepared, progress, sink_into(loaders));
+      return verify_and_measure(store, false, prepared, progress, only_selected(request, sink_into(loaders)));
     } catch (const std::runtime_error& error) {
       if (!can_undo) throw;
       undo();
@@ -186,7 +206,7 @@ bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore&
   };
   const auto load_verified = [&] {
     try {
-      replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading: "));
+      replay(store, prepared.plan, only_selected(request, sink_into(loaders)), restore_phase(progress, "loading: "));
     } catch (const ReplyError& error) {
       if (!can_undo || !error.is_too_large()) throw;
       undo();  // another attempt would fail too

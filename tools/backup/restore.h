@@ -13,6 +13,9 @@ struct RestoreRequest {
   bool replace = false;
   bool needs_size = false;     // the target evicts
   bool may_read_once = false;  // if the target has no data to lose, the files are verified while they are loaded
+  std::vector<std::string> patterns = {};  // if there are any, the other keys are left out
+
+  bool selects(std::string_view key) const;
 };
 
 struct PreparedRestore {

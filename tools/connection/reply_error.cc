@@ -31,6 +31,7 @@ constexpr KindRow kKindRows[] = {
     {"MISCONF", ErrorKind::kDiskFull},
     {"CORRUPT", ErrorKind::kDamaged},
     {"WRONGTYPE", ErrorKind::kWrongType},
+    {"BUSYKEY", ErrorKind::kKeyExists},
     {"MOVED", ErrorKind::kRedirected},
     {"ASK", ErrorKind::kRedirected},
     {"NOSCRIPT", ErrorKind::kNoScript},

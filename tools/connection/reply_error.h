@@ -24,6 +24,7 @@ enum class ErrorKind : uint8_t {
   kOutOfMemory,
   kDamaged,
   kWrongType,
+  kKeyExists,
   kRedirected,
   kNoScript,
   kOtherTransfer,  // another split or merge is running

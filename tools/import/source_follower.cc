@@ -36,7 +36,8 @@ bool overwrites(const Command& command) {
 // An error about the command or its keys, unlike one about the state of the cluster.
 bool is_refusal(const resp::Reply& reply) {
   return reply.is_error() &&
-         ReplyError(reply.text).is(ErrorKind::kInvalid, ErrorKind::kWrongType, ErrorKind::kUnsupported);
+         ReplyError(reply.text)
+             .is(ErrorKind::kInvalid, ErrorKind::kWrongType, ErrorKind::kKeyExists, ErrorKind::kUnsupported);
 }
 
 // A foreign Bloom filter is not imported, so its additions alone would make one with false negatives.

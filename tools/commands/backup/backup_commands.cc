@@ -9,6 +9,7 @@
 #include "tools/backup/take_backup.h"
 #include "tools/backup/verify.h"
 #include "tools/backup/watchdog.h"
+#include "tools/commands/backup/matching_restore.h"
 #include "tools/commands/backup/user_restore.h"
 #include "tools/commands/common/feed_endpoint.h"
 #include "tools/commands/common/subcommand.h"
@@ -175,7 +176,14 @@ Report restore_only_users(const backup::Catalog& catalog, const BackupArguments&
   return report;
 }
 
+Report restore_some_keys(const GlobalOptions& options, const BackupArguments& arguments) {
+  const auto store = open_store(arguments.location, false);
+  FailoverConnection target(options.server, arguments.target);
+  return restore_matching_keys(backup::Catalog(*store), arguments.request, target, backup_progress(options));
+}
+
 Report run_restore(const GlobalOptions& options, const BackupArguments& arguments) {
+  if (!arguments.request.patterns.empty()) return restore_some_keys(options, arguments);
   bool loading = false;  // the target serves no data, and giving up would leave it so
   backup::Location location = arguments.location;
   location.outlasts_outage = [&](const auto& error, bool first) { return loading && wait_for_location(error, first); };
@@ -371,10 +379,17 @@ Action define_restore(CLI::App& command) {
         .add_option("--until", arguments.request.until,
                     "Recover to just before this time (RFC 3339, Unix seconds, latest)")
         ->check(reject_empty);
-    command.add_flag("--replace", arguments.request.replace, "Delete the target's data");
+    command.add_flag("--replace", arguments.request.replace,
+                     "Delete the target's data; with --match, overwrite only the keys that are restored");
     command.add_flag(kAllowEvictionFlag, arguments.allow_eviction, kAllowEvictionHelp);
     command.add_flag("--rehearsal", arguments.is_rehearsal, "A trial: refuse the backed-up cluster, and a standby");
     arguments.users.define(command);
+    command
+        .add_option("--match", arguments.request.patterns,
+                    "Bring back only these keys, while the target serves; may be repeated")
+        ->allow_extra_args(false)
+        ->check(reject_empty)
+        ->excludes("--users", "--rehearsal", kAllowEvictionFlag);
   });
 }
 

@@ -5,29 +5,20 @@
 #include <optional>
 
 #include "tools/backup/feed_client.h"
-#include "tools/commands/backup/private_server.h"
+#include "tools/commands/backup/scratch_server.h"
 
 namespace capstan::tools {
 
 class FrozenCopy {
  public:
   // It replaces `directory`, and removes it at its end.
-  FrozenCopy(const ConnectionOptions& source, std::string directory, const backup::ReadOptions& read,
+  FrozenCopy(const ConnectionOptions& source, const std::string& directory, const backup::ReadOptions& read,
              const backup::Progress& progress);
 
-  const PrivateServer& server() const { return *server_; }
+  const PrivateServer& server() const { return scratch_->server(); }
 
  private:
-  struct Directory {
-    explicit Directory(std::string its_path);
-    Directory(const Directory&) = delete;
-    ~Directory();
-
-    const std::string path;
-  };
-
-  const Directory directory_;
-  std::optional<PrivateServer> server_;
+  std::optional<ScratchServer> scratch_;
 };
 
 }  // namespace capstan::tools

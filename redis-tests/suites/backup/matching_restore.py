@@ -1,0 +1,95 @@
+"""restore --match brings some keys back into a cluster that keeps serving."""
+
+from testbed.backup.backup_commands import archive, back_up, restore
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all,
+                                         wait_archived, write_randomly)
+from testbed.cluster import CALM
+from testbed.harness import wait_for
+from testbed.marks import quick
+from testbed.programs import scratch_folder
+
+IO_THREADS = 2
+
+
+def setup(context):
+    context.require_capstan()
+
+
+def new_place(context):
+    return str(context.enter(scratch_folder()))
+
+
+def outcome(fields):
+    return fields["ok"], fields["restored"], fields["kept"]
+
+
+@quick
+def test_only_missing_keys_return_unless_they_are_to_be_replaced(context):
+    server, place, temporary = context.server({"shards": 2}), new_place(context), context.enter(scratch_folder())
+    run_all(server, [("MSET", "order:1", "old", "order:2", "old", "other", "old"), ("SET", "cart:1", "old", "EX", 9000)])
+    back_up(context, server, place)
+    expiry = server.call("PEXPIRETIME", "cart:1").value
+    run_all(server, [("DEL", "order:1", "cart:1", "other"), ("MSET", "order:2", "new", "order:3", "new")])
+    command = ("restore", "--from", place, "--to", address(server), "--match", "order:*", "--match", "cart:[0-9]")
+    keys = ("order:1", "order:2", "order:3", "cart:1", "other")
+    assert outcome(attempt(context, *command, TMPDIR=str(temporary))) == (True, 2, 1)
+    assert server.call("MGET", *keys).plain() == [b"old", b"new", b"new", b"old", None]
+    assert server.call("PEXPIRETIME", "cart:1").value == expiry and not list(temporary.iterdir())
+    assert outcome(attempt(context, *command, "--replace")) == (True, 3, 0)
+    assert server.call("MGET", *keys).plain() == [b"old", b"old", b"new", b"old", None]
+    assert outcome(restore(context, place, server, "--match", "ordre:*", "--replace")) == (False, 0, 0)
+    assert server.call("DBSIZE").value == 4
+
+
+def test_every_type_and_database(context):
+    source, target, place = context.server({"shards": 3}), context.server({"shards": 2}), new_place(context)
+    write_randomly(source, context.random, 600)
+    run_all(source, [("SET", b"\0\xff", context.random.randbytes(3 << 20)), ("RPUSH", "long", *range(20_000)),
+                     ("SWAPDB", 0, 5)])
+    run_all(source, [("JSON.SET", "document", "$", "[1]"), ("BF.ADD", "filter", 1)], database=2)
+    back_up(context, source, place)
+    assert restore(context, place, target, "--match", "*")["ok"]
+    assert_same(dump(target), dump(source))
+    assert run_all(target, [("JSON.GET", "document"), ("BF.EXISTS", "filter", 1)], database=2) == [b"[1]", 1]
+
+
+def test_until_a_time(context):
+    server, place = context.server(), new_place(context)
+    server.call("SET", "order:1", "open")
+    with archive(context, server, place) as archiver:
+        wait_archived(context, archiver, place)
+        run_all(server, [("SET", "order:1", "paid"), ("SET", "order:2", "open"), ("SET", "other", "old")])
+        before_the_mistake = moment()
+        run_all(server, [("FLUSHALL",), ("SET", "other", "new")])
+        wait_archived(context, archiver, place)
+    assert outcome(restore(context, place, server, "--match", "order:*", "--until", before_the_mistake)) == (True, 2, 0)
+    assert server.call("MGET", "order:1", "order:2", "other").plain() == [b"paid", b"open", b"new"]
+
+
+def test_refused_keys_are_named_and_the_others_return(context):
+    source, target, place = context.server(), context.server({"proto-max-bulk-len": "1mb"}), new_place(context)
+    run_all(source, [("SET", "a:large", context.random.randbytes(2 << 20)), ("MSET", "a:small", 1, "b", 1)])
+    back_up(context, source, place)
+    target.call("ACL", "SETUSER", "narrow", "on", ">secret", "~a:*", "+@all")
+    fields = restore(context, place, target, "--match", "*", "--user", "narrow", "-a", "secret")
+    assert outcome(fields) == (False, 1, 0) and target.call("KEYS", "*").plain() == [b"a:small"]
+    assert sorted(key for row in fields["failed"] for key in row["first-keys"]) == ["a:large", "b"]
+
+
+def test_through_a_failover(context):
+    source, place, count = context.server(), new_place(context), 100_000
+    run_all(source, [("SET", number, number) for number in range(count)], database=3)
+    back_up(context, source, place)
+    cluster = context.cluster(3, {**CALM, "consistency": "local ; * strong required"}, network="loopback")
+    leader = cluster.settle()
+    survivor = cluster.others(leader)[0]
+
+    def restored():
+        with survivor.connect(timeout=PATIENCE_S) as client:
+            return client.pipeline([("SELECT", 3), ("DBSIZE",)])[1].value
+
+    with Tool(context, "restore", "--from", place, "--to", address(leader), "--match", "*", "--replace") as tool:
+        wait_for(restored, "the first keys arrive", PATIENCE_S)
+        leader.kill()
+        assert outcome(tool.report()) == (True, count, 0)
+    wait_for(lambda: restored() == count, "all keys are there", PATIENCE_S)
