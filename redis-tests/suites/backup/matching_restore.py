@@ -26,7 +26,8 @@ def outcome(fields):
 @quick
 def test_only_missing_keys_return_unless_they_are_to_be_replaced(context):
     server, place, temporary = context.server({"shards": 2}), new_place(context), context.enter(scratch_folder())
-    run_all(server, [("MSET", "order:1", "old", "order:2", "old", "other", "old"), ("SET", "cart:1", "old", "EX", 9000)])
+    run_all(server, [("MSET", "order:1", "old", "order:2", "old", "other", "old"),
+                     ("SET", "cart:1", "old", "EX", 9000)])
     back_up(context, server, place)
     expiry = server.call("PEXPIRETIME", "cart:1").value
     run_all(server, [("DEL", "order:1", "cart:1", "other"), ("MSET", "order:2", "new", "order:3", "new")])

@@ -55,7 +55,8 @@ def test_a_weaker_request_is_refused_without_effect(context):
 def test_a_pipeline_goes_on_behind_a_refusal(context):
     for server in shared["servers"]:
         with server.connect() as client:
-            replies = client.pipeline([("CONSISTENCY", level, "SET", key, 1) for level in ("LOCAL", "EVENTUAL", "STRONG")
+            replies = client.pipeline([("CONSISTENCY", level, "SET", key, 1)
+                                       for level in ("LOCAL", "EVENTUAL", "STRONG")
                                        for key in ("cart:1", "lock:1", "lock:stats", "hint:1")])
         assert [number for number, reply in enumerate(replies) if reply.is_error] == [0, 1, 5]
 
