@@ -22,7 +22,7 @@ target_link_libraries(capstan-tools PUBLIC capstan-formats capstan-cluster absl:
 add_executable(capstan-admin)
 capstan_batch(capstan-admin commands commands/backup commands/cluster commands/common commands/migration)
 target_compile_options(capstan-admin PRIVATE -O0)
-target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
+target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11 absl::str_format)
 
 capstan_tests(tools
     BATCH backup/catalog_test.cc backup/flush_tracker_test.cc backup/restored_size_test.cc backup/feed_cut_test.cc

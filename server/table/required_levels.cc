@@ -1,7 +1,5 @@
 #include "server/table/required_levels.h"
 
-#include <format>
-
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -10,9 +8,9 @@ namespace {
 Result<> check_rule(const LevelPolicy::Rule& rule, Level level) {
   constexpr size_t kShownBytes = 128;
   if (!rule.is_required || level <= rule.consistency.level) return {};
-  return Error{ErrorCode::kInvalid,
-               std::format("ERR keys that match '{}' require the level {}, and this request has {}",
-                           rule.pattern.substr(0, kShownBytes), level_name(rule.consistency.level), level_name(level))};
+  return Error{ErrorCode::kInvalid, "ERR keys that match '" + rule.pattern.substr(0, kShownBytes) +
+                                        "' require the level " + std::string(level_name(rule.consistency.level)) +
+                                        ", and this request has " + std::string(level_name(level))};
 }
 
 }  // namespace

@@ -39,6 +39,7 @@ SAMPLES = {
     "loglevel": ["debug", "verbose", "warning"],
     "maxmemory": ["1", "100kb", "1mb", "100mb"],
     "maxmemory-clients": ["0", "10%", "100kb", "10mb"],
+    "maxmemory-patterns": ["*", "*large* hash:*"],
     "resolve": ["* max", "* min", "*small* union", "* concat", "* manual", '* lua "return 1"'],
     "shard-split-size": ["1mb"],
     "trace-sample-ratio": ["0", "0.5", "1"],

@@ -1,7 +1,8 @@
 #include "tools/commands/backup/matching_restore.h"
 
+#include <absl/strings/str_format.h>
+
 #include <filesystem>
-#include <format>
 
 #include "tools/backup/interrupt.h"
 #include "tools/backup/shard_loader.h"
@@ -53,7 +54,7 @@ void copy_matching_keys(const ScratchServer& scratch, const backup::RestoreReque
       std::erase_if(names, [&](const std::string& name) { return !request.selects(name); });
       pass_dumps(source.socket(), names, restorer);
       seen += names.size();
-      progress(static_cast<double>(seen) / all_keys, std::format("copying: {} keys", seen));
+      progress(static_cast<double>(seen) / all_keys, absl::StrFormat("copying: %d keys", seen));
     } while (cursor != "0");
   }
   restorer.flush();
@@ -62,16 +63,16 @@ void copy_matching_keys(const ScratchServer& scratch, const backup::RestoreReque
 Report matching_report(const backup::PreparedRestore& prepared, const KeyRestorer& restorer) {
   const std::string time = backup::time_text(prepared.time_ms);
   const Json failures = findings_rows(restorer.failures(), "error");
-  Report report{
-      failures.empty(),
-      {{"id", prepared.plan.backup.id},
-       {"time", time},
-       {"restored", restorer.restored()},
-       {"kept", restorer.kept()},
-       {"failed", failures}},
-      std::format("Restored {} keys as of {} from backup {}.\n", restorer.restored(), time, prepared.plan.backup.id)};
+  Report report{failures.empty(),
+                {{"id", prepared.plan.backup.id},
+                 {"time", time},
+                 {"restored", restorer.restored()},
+                 {"kept", restorer.kept()},
+                 {"failed", failures}},
+                absl::StrFormat("Restored %d keys as of %s from backup %s.\n", restorer.restored(), time,
+                                prepared.plan.backup.id)};
   if (restorer.kept() != 0)
-    report.text += std::format("Kept {} keys that exist. --replace overwrites them.\n", restorer.kept());
+    report.text += absl::StrFormat("Kept %d keys that exist. --replace overwrites them.\n", restorer.kept());
   if (!failures.empty())
     report.text += "These keys are not restored:\n" + table(failures, {"error", "count", "first-keys"});
   if (restorer.restored() + restorer.kept() == 0 && failures.empty()) {
@@ -90,7 +91,7 @@ Report matching_report(const backup::PreparedRestore& prepared, const KeyRestore
 Report restore_matching_keys(const backup::Catalog& catalog, const backup::RestoreRequest& request,
                              FailoverConnection& target, const backup::Progress& progress) {
   KeyRestorer restorer(target, request.replace);
-  const std::string folder = std::format("capstan-restore-{}", backup::random_identity());
+  const std::string folder = absl::StrFormat("capstan-restore-%d", backup::random_identity());
   const ScratchServer scratch(target, std::filesystem::temp_directory_path() / folder);
   FeedEndpoint copy(scratch.server().options(), {});
   backup::RestoreRequest load = request;
@@ -103,8 +104,8 @@ Report restore_matching_keys(const backup::Catalog& catalog, const backup::Resto
     copy_matching_keys(scratch, request, restorer, progress);
   } catch (const std::runtime_error& error) {
     throw std::runtime_error(
-        std::format("{}. At least {} keys are restored so far; run the command again for the others", error.what(),
-                    restorer.restored()));
+        absl::StrFormat("%s. At least %d keys are restored so far; run the command again for the others", error.what(),
+                        restorer.restored()));
   }
   return matching_report(prepared, restorer);
 }
