@@ -6,16 +6,16 @@
 
 namespace capstan {
 
-// Most tasks never fetch, so a first attempt is not timed.
+// Most tasks never fetch, so a first attempt is not timed. Being preempted is no cost of repeating a task.
 CommandResult FetchBudget::attempt(Shard& shard, absl::FunctionRef<CommandResult()> run) {
   if (!has_fetched()) return run();
-  const int64_t begin_ns = monotonic_ns();
+  const int64_t begin_ns = thread_cpu_ns();
   shard.keyspace().rows().set_blocking(spent_ >= kWhole);
   shard.cold_attempt().repeat_draws(seed_);
   CommandResult result = run();
   shard.cold_attempt().repeat_draws(0);
   shard.keyspace().rows().set_blocking(false);
-  attempt_us_ = static_cast<uint32_t>((monotonic_ns() - begin_ns) / 1000);
+  attempt_us_ = static_cast<uint32_t>((thread_cpu_ns() - begin_ns) / 1000);
   if (result.outcome != TaskOutcome::kFetch) *this = {};
   return result;
 }

@@ -24,7 +24,7 @@ class FetchBudget {
   static constexpr uint16_t kWhole = 256;
 
   uint16_t spent_ = 0;       // since the task last made progress
-  uint32_t attempt_us_ = 0;  // of the last attempt; 0 for a first one
+  uint32_t attempt_us_ = 0;  // the CPU time of the last attempt; 0 for a first one
   uint64_t seed_ = 0;        // of its random draws
 };
 
