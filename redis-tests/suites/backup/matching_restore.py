@@ -1,5 +1,8 @@
 """restore --match brings some keys back into a cluster that keeps serving."""
 
+import select
+import socket
+
 from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all,
                                          wait_archived, write_randomly)
@@ -75,6 +78,49 @@ def test_refused_keys_are_named_and_the_others_return(context):
     fields = restore(context, place, target, "--match", "*", "--user", "narrow", "-a", "secret")
     assert outcome(fields) == (False, 1, 0) and target.call("KEYS", "*").plain() == [b"a:small"]
     assert sorted(key for row in fields["failed"] for key in row["first-keys"]) == ["a:large", "b"]
+
+
+def relay(listener, server, tool, before_first_reply):
+    """Passes the tool's connections on until it ends. Closes the one that would get the first reply to a RESTORE."""
+    others, restoring = {}, None
+    while tool.process.poll() is None:
+        for ready in select.select([listener, *others], [], [], 0.05)[0]:
+            if ready is listener:
+                near, far = listener.accept()[0], socket.create_connection((server.host, server.port))
+                others.update({near: far, far: near})
+            elif ready in others:
+                if ready is restoring:
+                    before_first_reply()
+                if ready is not restoring and (data := ready.recv(1 << 16)):
+                    others[ready].sendall(data)
+                    restoring = restoring or (others[ready] if b"RESTORE" in data else None)
+                else:
+                    for end in others[ready], ready:
+                        del others[end]
+                        end.close()
+    for each in others:
+        each.close()
+    assert restoring
+
+
+def test_a_lost_reply_undoes_no_write_of_a_client(context):
+    server, place = context.server(), new_place(context)
+    server.call("MSET", "changed", "old", "deleted", "old")
+    back_up(context, server, place)
+
+    def write():
+        wait_for(lambda: server.call("DBSIZE").value == 2, "both keys are restored")
+        run_all(server, [("SET", "changed", "new"), ("DEL", "deleted")])
+
+    for options in [], ["--replace"]:
+        server.call("FLUSHALL")
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            target = f"127.0.0.1:{listener.getsockname()[1]}"
+            with Tool(context, "restore", "--from", place, "--to", target, "--match", "*", *options) as tool:
+                relay(listener, server, tool, write)
+                fields = tool.report()
+        assert server.call("MGET", "changed", "deleted").plain() == [b"new", None]
+        assert outcome(fields) == (True, 2, 0)
 
 
 def test_through_a_failover(context):

@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "tools/backup/interrupt.h"
+#include "tools/backup/shard_loader.h"
 
 namespace capstan::tools {
 
@@ -11,7 +12,8 @@ KeyRestorer::KeyRestorer(FailoverConnection& cluster, bool replaces)
     : cluster_(cluster),
       replaces_(replaces),
       max_payload_bytes_(
-          std::stoull(cluster.call_for_json({"CONFIG", "GET", "proto-max-bulk-len"}).at(1).get<std::string>())) {}
+          std::stoull(cluster.call_for_json({"CONFIG", "GET", "proto-max-bulk-len"}).at(1).get<std::string>())),
+      token_prefix_(std::to_string(backup::random_identity()) + '-') {}
 
 void KeyRestorer::select(Database database) {
   flush();
@@ -25,7 +27,7 @@ void KeyRestorer::add(Key key) {
   // The server would close the connection.
   if (key.payload.size() > max_payload_bytes_) return add_failure(key.name, "ERR it exceeds proto-max-bulk-len");
   batch_bytes_ += key.name.size() + key.payload.size();
-  batch_.push_back(std::move(key));
+  batch_.push_back({std::move(key), token_prefix_ + std::to_string(++tokens_)});
   if (batch_.size() >= kBatchKeys || batch_bytes_ >= kBatchBytes) flush();
 }
 
@@ -37,7 +39,6 @@ void KeyRestorer::add_failure(std::string_view name, std::string_view error) {
 }
 
 void KeyRestorer::flush() {
-  constexpr int64_t kPatienceMs = 30'000;
   for (int64_t progress_ms = monotonic_ms(); !batch_.empty();) {
     backup::throw_if_interrupted();
     const size_t waiting = batch_.size();
@@ -46,7 +47,7 @@ void KeyRestorer::flush() {
       connection_.reset();
       ++node_;
       backup::interruptible_sleep(std::chrono::milliseconds(100));
-      return monotonic_ms() - progress_ms < kPatienceMs;
+      return monotonic_ms() - progress_ms < cluster_.patience_ms();
     };
     try {
       send_batch();
@@ -61,9 +62,10 @@ void KeyRestorer::flush() {
 
 std::string KeyRestorer::requests() const {
   std::string bytes;
-  for (const Key& key : batch_) {
+  for (const auto& [key, token] : batch_) {
     const std::string expiry = std::to_string(key.expire_at_ms);
-    std::vector<std::string_view> words = {"CONSISTENCY", "STRONG", "RESTORE", key.name, expiry, key.payload, "ABSTTL"};
+    std::vector<std::string_view> words = {"CONSISTENCY", "STRONG", "ONCE",      token,   "RESTORE",
+                                           key.name,      expiry,   key.payload, "ABSTTL"};
     if (replaces_) words.emplace_back("REPLACE");
     append_array_header(bytes, words.size());
     for (const std::string_view word : words) append_bulk(bytes, word);
@@ -81,7 +83,7 @@ void KeyRestorer::send_batch() {
   connection_->socket().send(requests());
   std::vector<bool> has_outcome(batch_.size());
   const absl::Cleanup keep_the_others = [&] {
-    std::vector<Key> others;
+    std::vector<Request> others;
     for (size_t i = 0; i < batch_.size(); ++i) {
       if (!has_outcome[i]) others.push_back(std::move(batch_[i]));
     }
@@ -95,7 +97,7 @@ void KeyRestorer::send_batch() {
     } else if (const ReplyError error(reply.text); error.is(ErrorKind::kKeyExists)) {
       ++kept_;
     } else if (error.is(ErrorKind::kInvalid, ErrorKind::kKeyDenied, ErrorKind::kUnsupported)) {
-      add_failure(batch_[i].name, reply.text);
+      add_failure(batch_[i].key.name, reply.text);
     } else {
       obstacle = reply.text;
       continue;

@@ -1,4 +1,5 @@
-// Sends DUMP payloads to a cluster in batches of STRONG RESTORE commands, also through a failover.
+// Sends DUMP payloads to a cluster in batches of STRONG RESTORE commands, also through a failover. Each has a ONCE
+// token, because a repetition could undo what a client has written or deleted meanwhile.
 #pragma once
 
 #include <optional>
@@ -31,16 +32,23 @@ class KeyRestorer {
   const Findings& failures() const { return failures_; }
 
  private:
+  struct Request {
+    Key key;
+    std::string token;
+  };
+
   void send_batch();
   std::string requests() const;
 
   FailoverConnection& cluster_;
   const bool replaces_;
   const uint64_t max_payload_bytes_;
+  const std::string token_prefix_;
+  uint64_t tokens_ = 0;
   size_t node_ = 0;
   std::optional<ServerConnection> connection_;
   Database database_ = 0;
-  std::vector<Key> batch_;
+  std::vector<Request> batch_;
   size_t batch_bytes_ = 0;
   uint64_t restored_ = 0;
   uint64_t kept_ = 0;

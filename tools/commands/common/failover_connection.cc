@@ -64,9 +64,13 @@ void FailoverConnection::next_node() {
   current_ = (current_ + 1) % nodes_.size();
 }
 
-Json FailoverConnection::call_for_json(const std::vector<std::string>& command) {
+int64_t FailoverConnection::patience_ms() const {
   constexpr int64_t kTimeoutsOfPatience = 6;
-  const int64_t deadline_ms = monotonic_ms() + kTimeoutsOfPatience * 1000 * nodes_[0].timeout_s;
+  return kTimeoutsOfPatience * 1000 * nodes_[0].timeout_s;
+}
+
+Json FailoverConnection::call_for_json(const std::vector<std::string>& command) {
+  const int64_t deadline_ms = monotonic_ms() + patience_ms();
   for (bool first = true;; first = false) {
     std::string failure;
     try {

@@ -21,6 +21,8 @@ class FailoverConnection {
   // Throws backup::FeedGap and backup::Promoted for those errors.
   std::string call(const std::vector<std::string>& command) { return call_for_json(command).get<std::string>(); }
   Json call_for_json(const std::vector<std::string>& command);
+  // The time limit of retries.
+  int64_t patience_ms() const;
   // Replaces the time limit of retries.
   void on_failure(FailureHandler handler) { handler_ = std::move(handler); }
   // Runs when a call succeeds after the failure handler has run.
