@@ -46,12 +46,14 @@ class GlobRules {
   }
   bool contains(std::string_view pattern) const { return position_of(pattern) < size(); }
 
- private:
-  static constexpr size_t kMaxUnindexed = 8;
-
+  // Every text that the pattern matches begins with this.
   static std::string_view prefix_of(std::string_view pattern) {
     return pattern.substr(0, pattern.find_first_of("*?[\\"));
   }
+
+ private:
+  static constexpr size_t kMaxUnindexed = 8;
+
   static size_t hash(std::string_view prefix) { return std::hash<std::string_view>()(prefix); }
 
   size_t position_of(std::string_view pattern) const {

@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/text.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -65,6 +66,21 @@ void for_each_key(const CommandSpec& spec, std::span<const std::string_view> wor
   for (size_t i = 0; i < streams.count; ++i) f(streams.first + i);
   for (const KeyOption& option : spec.key_options) {
     if (const size_t key = key_of_option(spec, option, words); key != 0) f(key);
+  }
+}
+
+// Calls f(prefix) for each BY and GET pattern of SORT that names keys. All those keys begin with the prefix.
+template <typename F>
+void for_each_sort_prefix(std::span<const std::string_view> words, F f) {
+  for (size_t i = 2; i + 1 < words.size(); ++i) {
+    const bool gets = same_word(words[i], "get");
+    if (!gets && !same_word(words[i], "by")) {
+      i += same_word(words[i], "store") ? 1 : 0;
+      continue;
+    }
+    const std::string_view pattern = words[++i];
+    const size_t place = pattern.find('*');
+    if (place != std::string_view::npos || (gets && pattern != "#")) f(pattern.substr(0, place));
   }
 }
 

@@ -8,7 +8,8 @@
 namespace capstan {
 
 Result<> check_required_level(const LevelPolicy& policy, Level level, std::string_view key);
-// For all keys of a command. One that removes a whole database counts as a use of every key.
+// For all keys of a command. One that removes a whole database, or reads by a pattern, counts as a use of every key
+// that it could reach.
 Result<> check_required_levels(const LevelPolicy& policy, Level level, const CommandSpec& spec,
                                std::span<const std::string_view> words);
 

@@ -32,18 +32,9 @@ std::optional<ShardId> Router::shard_named_by(std::string_view key) {
 }
 
 bool Router::patterns_stay(Words words) const {
-  for (size_t i = 2; i + 1 < words.size(); ++i) {
-    const bool gets = same_word(words[i], "get");
-    if (!gets && !same_word(words[i], "by")) {
-      i += same_word(words[i], "store") ? 1 : 0;
-      continue;
-    }
-    const std::string_view pattern = words[++i];
-    const size_t place = pattern.find('*');
-    const bool names_keys = place != std::string_view::npos || (gets && pattern != "#");
-    if (names_keys && !prefix_stays_with(words[1], pattern.substr(0, place))) return false;
-  }
-  return true;
+  bool stay = true;
+  for_each_sort_prefix(words, [&](std::string_view prefix) { stay &= prefix_stays_with(words[1], prefix); });
+  return stay;
 }
 
 std::unique_ptr<Gather> Router::gather_for(const CommandSpec& spec, const std::vector<Part>& parts,

@@ -40,6 +40,8 @@ def test_a_weaker_request_is_refused_without_effect(context):
         ["MULTI", "SET {x}other 1", "DEL lock:{x}", "CONSISTENCY LOCAL EXEC"],
         ["WATCH lock:{x}", "CONSISTENCY LOCAL MULTI", "SET {x}other 1", "EXEC"],
         ["CONSISTENCY LOCAL EVAL \"return 1\" 1 lock:{x}"], ["CONSISTENCY LOCAL FLUSHALL"],
+        ["CONSISTENCY LOCAL SORT {x}list BY lock:{x}*"], ["AUTH views secret", "SORT_RO {x}list GET # GET lo*->field"],
+        ["CONSISTENCY EVENTUAL " + UNDECLARED + " sort {x}list get *"],
         ["AUTH views secret", "FLUSHDB"], ["AUTH views secret", UNDECLARED + " del lock:{x}"],
         ["CONSISTENCY EVENTUAL " + UNDECLARED + " get lock:{x}"], ["CONSISTENCY LOCAL " + UNDECLARED + " flushall"],
         ["AUTH views secret", "MULTI", "SET {x}other 1", UNDECLARED + " del lock:{x}", "EXEC"]]
@@ -59,6 +61,11 @@ def test_a_pipeline_goes_on_behind_a_refusal(context):
                                        for level in ("LOCAL", "EVENTUAL", "STRONG")
                                        for key in ("cart:1", "lock:1", "lock:stats", "hint:1")])
         assert [number for number, reply in enumerate(replies) if reply.is_error] == [0, 1, 5]
+
+
+def test_a_weak_sort_may_read_other_keys(context):
+    for server in shared["servers"]:
+        assert last_reply(server, "CONSISTENCY LOCAL SORT {x}list BY nosort GET # GET {x}name:*").plain() == []
 
 
 def test_a_default_level_is_raised(context):
