@@ -400,12 +400,6 @@ std::vector<std::pair<std::string, std::string>> matching_values(const Settings&
   return found;
 }
 
-Result<> check_eviction_stays_confined(const Settings& old, const Settings& wanted) {
-  if (!old.eviction.evicts() || !old.eviction.is_confined() || !wanted.eviction.endangers_data()) return {};
-  return Error{ErrorCode::kInvalid,
-               "ERR without maxmemory-patterns, any key may be evicted; set maxmemory-policy noeviction first"};
-}
-
 Result<> check_known_to_all(const Settings& settings, const Directive& directive, const ActiveProtocol& protocol) {
   const bool is_new = directive.name == "maxmemory-patterns" ||
                       (directive.name == "consistency" &&

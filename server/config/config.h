@@ -74,8 +74,6 @@ std::vector<std::string_view> secret_arguments(std::span<const std::string_view>
 
 // CONFIG SET: pairs of name and value, all or none. The error is ready to be replied ("ERR …").
 Result<Settings> change_settings(const Settings& old, std::span<const std::string_view> pairs);
-// Fails if the change would remove maxmemory-patterns while a policy evicts, which would start to delete other keys.
-Result<> check_eviction_stays_confined(const Settings& old, const Settings& wanted);
 // Fails if the directive's value must not enter the cluster map yet, because an older node would ignore it.
 Result<> check_known_to_all(const Settings& settings, const Directive& directive, const ActiveProtocol& protocol);
 

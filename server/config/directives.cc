@@ -207,14 +207,19 @@ Result<std::string> parse_user_lines(Words words, const std::string& old) {
 
 // ---- maxmemory-patterns
 
+// An empty list could mean all keys or none, and the first would delete data.
 Result<std::string> parse_eviction_patterns(Words words, const std::string&) {
-  if (words.size() == 1 && words[0].empty()) return std::string();
+  if (words.empty() || std::ranges::contains(words, ""))
+    return wrong("a pattern is needed; * lets the policy evict any key");
+  if (words.size() > 1 && std::ranges::contains(words, kAllKeysPattern))
+    return wrong("* matches all keys, so it must stand alone");
   if (std::ranges::contains(words, ";")) return wrong("separate the patterns with spaces only");
   return join_words(words);
 }
 
 void store_eviction_patterns(Settings& settings, std::string_view value) {
   settings.eviction.patterns.clear();
+  if (value == kAllKeysPattern) return;
   for (std::string& pattern : split(value)) settings.eviction.patterns.push_back({std::move(pattern)});
 }
 
@@ -430,7 +435,7 @@ constexpr Directive kDirectives[] = {
     memory("maxmemory", "0", 0, UINT64_MAX, [](S& s, V v) { s.eviction.max_bytes = number_of<uint64_t>(v); }),
     own("maxmemory-clients", "auto", parse_client_memory, [](S& s, V v) { s.max_client_memory = v; }),
     yes_no("maxmemory-evict-old-data", "no", [](S& s, V v) { s.eviction.evicts_old_data = v == "yes"; }),
-    with(own("maxmemory-patterns", "", parse_eviction_patterns, store_eviction_patterns), kListed),
+    with(own("maxmemory-patterns", kAllKeysPattern, parse_eviction_patterns, store_eviction_patterns), kListed),
     choice("maxmemory-policy", "noeviction",
            "volatile-lru volatile-lfu volatile-random volatile-ttl allkeys-lru allkeys-lfu allkeys-random noeviction",
            [](S& s, V v) { s.eviction.set_policy(v); }),

@@ -28,6 +28,9 @@ inline constexpr EvictionPolicy kEvictionPolicies[] = {
     {"volatile-ttl", EvictionPolicy::Order::kTtl, true},
 };
 
+// The default of maxmemory-patterns.
+inline constexpr std::string_view kAllKeysPattern = "*";
+
 struct EvictionOptions {
   struct Pattern {
     std::string pattern;

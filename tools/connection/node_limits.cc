@@ -18,7 +18,7 @@ bool ignores_maxmemory(ServerConnection& server) try {
 
 // The user may lack CONFIG GET, or rename-command may have removed it.
 EvictionLimit configured_limit(ServerConnection& server) try {
-  if (!server.config("maxmemory-patterns").value_or("").empty()) return {};
+  if (server.config("maxmemory-patterns").value_or("*") != "*") return {};
   return {std::stoull(server.config("maxmemory").value_or("0")), server.config("maxmemory-policy").value_or("")};
 } catch (const ReplyError&) {
   std::map<std::string, std::string> memory = server.info("memory");

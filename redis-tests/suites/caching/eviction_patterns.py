@@ -59,16 +59,21 @@ def test_a_key_is_judged_by_its_present_name_and_the_present_patterns(context):
     expect_a_full_cache(server)
 
 
-def test_the_patterns_cannot_be_removed_while_a_policy_evicts(context):
-    node = context.cluster(3, {**CALM, "shards": 1}).settle()
-    assert node.call("CONFIG", "SET", *(word for pair in CACHE.items() for word in pair)).value == b"OK"
-    wait_for(lambda: node.call("CONFIG", "GET", "maxmemory-patterns").plain()[1], "they apply", DEADLINE_S)
+def test_only_a_star_removes_the_patterns(context):
+    """The node that gets the commands evicts nothing itself."""
+    cluster = context.cluster(3, {**CALM, "shards": 1, "command-scope": "node"})
+    node = cluster.settle()
+    cluster.insist(node, "CAPSTAN", "CONFIG", "SET", *(word for pair in CACHE.items() for word in pair))
+    fill_with_other_keys(node)
+    assert node.call("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory-patterns", "*").value == b"OK"
     for server, prefix in (context.server(CACHE), []), (node, []), (node, ["CAPSTAN"]):
-        assert b"noeviction first" in server.call(*prefix, "CONFIG", "SET", "maxmemory-patterns", "").value
-    assert node.call("CAPSTAN", "CONFIG", "UNSET", "maxmemory-patterns").is_error
-    for words in (("SET", "maxmemory-policy", "noeviction"), ("SET", "maxmemory-patterns", ""),
-                  ("UNSET", "maxmemory-patterns")):
-        wait_for(lambda: not node.call("CAPSTAN", "CONFIG", *words).is_error, f"{words} is accepted", DEADLINE_S)
+        for value, cause in ("", b"pattern is needed"), (" ", b"pattern is needed"), ("* cache", b"stand alone"):
+            assert cause in server.call(*prefix, "CONFIG", "SET", "maxmemory-patterns", value).value
+    assert b"could evict any key" in node.call("CAPSTAN", "CONFIG", "UNSET", "maxmemory-patterns").value
+    assert node.call("EXISTS", *LOCKS, *ORDERS).value == len(LOCKS + ORDERS)
+    cluster.insist(node, "CAPSTAN", "CONFIG", "SET", "maxmemory-policy", "allkeys-lfu", "maxmemory-patterns", "*")
+    wait_until_fits(node)
+    assert node.call("CAPSTAN", "CONFIG", "UNSET", "maxmemory-patterns").value == b"OK"
 
 
 def test_a_restore_need_not_fit_the_cache(context):

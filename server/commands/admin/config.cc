@@ -75,7 +75,6 @@ std::optional<std::string_view> given_value(std::span<const std::string_view> pa
 Result<Settings> checked_settings(Node& node, std::span<const std::string_view> pairs) {
   Result<Settings> settings = change_settings(*node.settings(), pairs);
   if (!settings) return settings;
-  if (const Result<> safe = check_eviction_stays_confined(*node.settings(), *settings); !safe) return safe.error();
   if (const Result<> applied = apply_tls_changes(*settings, pairs); !applied) return applied.error();
   const uint32_t possible = clients_possible(*settings, node.slot_table().open_ids().size());
   if (possible < settings->max_clients && settings->max_clients != node.settings()->max_clients)

@@ -143,8 +143,6 @@ Outcome set_cluster_settings(Call& call) {
     if (directive == nullptr) continue;
     const Result<Settings> tried = change_settings(call.session->host.settings(), call.args.subspan(at, 2));
     if (!tried) return reply_error(call, tried.error().message);
-    if (const Result<> safe = check_eviction_stays_confined(call.session->host.settings(), *tried); !safe)
-      return reply_error(call, safe.error().message);
     if (const Result<> known = check_known_to_all(*tried, *directive, call.node->active_protocol()); !known)
       return reply_error(call, known.error().message);
     // A list such as client-output-buffer-limit keeps the entries that the value does not name.
@@ -158,12 +156,16 @@ Outcome unset_cluster_setting(Call& call) {
   const std::string name = lower(call.args[3].substr(0, 80));
   const Directive* const directive = find_shared_directive(name);
   if (directive == nullptr) return reply_error(call, "ERR '" + name + "' cannot be unset");
-  // Each node would keep the patterns only until its next start, and might then evict any key.
-  if (directive->name == "maxmemory-patterns" && call.session->host.settings().eviction.is_confined())
-    return reply_error(call, "ERR set maxmemory-patterns to \"\" before you unset it");
-  return change_map(call, [directive](ClusterMap& map, const IsUp&) {
-    map.settings.erase(std::string(directive->name));
-    return Result<>();
+  return change_map(call, [directive](ClusterMap& map, const IsUp&) -> Result<> {
+    const auto setting = map.settings.find(std::string(directive->name));
+    if (setting == map.settings.end()) return {};
+    // Each node would keep the patterns only until its next start, and might then evict any key.
+    if (directive->name == "maxmemory-patterns" && setting->second.value != kAllKeysPattern)
+      return Error{ErrorCode::kInvalid,
+                   "ERR after their next start, the nodes could evict any key; if you want that, first set "
+                   "maxmemory-patterns to *"};
+    map.settings.erase(setting);
+    return {};
   });
 }
 
