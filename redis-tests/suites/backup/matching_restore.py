@@ -80,6 +80,19 @@ def test_refused_keys_are_named_and_the_others_return(context):
     assert sorted(key for row in fields["failed"] for key in row["first-keys"]) == ["a:large", "b"]
 
 
+def test_a_target_that_could_evict_other_keys_needs_consent(context):
+    source, place = context.server(), new_place(context)
+    source.call("SET", "old", 1)
+    back_up(context, source, place)
+    for policy in "allkeys-lru", "volatile-lru":
+        target = context.server({"maxmemory": "1mb", "maxmemory-policy": policy})
+        assert "--allow-eviction" in restore(context, place, target, "--match", "old")["error"]
+        assert target.call("DBSIZE").value == 0
+        assert outcome(restore(context, place, target, "--match", "old", "--allow-eviction")) == (True, 1, 0)
+        target.call("CONFIG", "SET", "maxmemory-patterns", "cache:*")
+        assert outcome(restore(context, place, target, "--match", "old")) == (True, 0, 1)
+
+
 def relay(listener, server, tool, before_first_reply):
     """Passes the tool's connections on until it ends. Closes the one that would get the first reply to a RESTORE."""
     others, restoring = {}, None

@@ -65,8 +65,9 @@ def test_only_a_star_removes_the_patterns(context):
     node = cluster.settle()
     cluster.insist(node, "CAPSTAN", "CONFIG", "SET", *(word for pair in CACHE.items() for word in pair))
     fill_with_other_keys(node)
-    assert node.call("CONFIG", "SET", "maxmemory-policy", "noeviction", "maxmemory-patterns", "*").value == b"OK"
-    for server, prefix in (context.server(CACHE), []), (node, []), (node, ["CAPSTAN"]):
+    assert node.call("CONFIG", "SET", "maxmemory-policy", "noeviction").value == b"OK"
+    assert b"use CAPSTAN CONFIG SET" in node.call("CONFIG", "SET", "maxmemory-patterns", "page:*").value
+    for server, prefix in (context.server(CACHE), []), (node, ["CAPSTAN"]):
         for value, cause in ("", b"pattern is needed"), (" ", b"pattern is needed"), ("* cache", b"stand alone"):
             assert cause in server.call(*prefix, "CONFIG", "SET", "maxmemory-patterns", value).value
     assert b"could evict any key" in node.call("CAPSTAN", "CONFIG", "UNSET", "maxmemory-patterns").value

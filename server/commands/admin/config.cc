@@ -145,6 +145,9 @@ Outcome set(Call& call) {
   const std::span<const std::string_view> pairs = call.args.subspan(2);
   // An isolated node must be able to leave the cluster's scope.
   const bool for_cluster = has_cluster_scope(session) && !given_value(pairs, "command-scope");
+  // The leaders evict for all nodes, so patterns on this node alone would protect nothing.
+  if (session.host.settings().cluster && !for_cluster && given_value(pairs, "maxmemory-patterns"))
+    return reply_error(call, "ERR all nodes need the same maxmemory-patterns; use CAPSTAN CONFIG SET");
   const auto change = std::make_shared<const ConfigChange>(
       ConfigChange{OwnedArguments(pairs), session.host.access().author(session), for_cluster});
   return on_first_worker(call, [change](Node& node, const SendReply& send) {

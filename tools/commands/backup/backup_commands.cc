@@ -179,6 +179,13 @@ Report restore_only_users(const backup::Catalog& catalog, const BackupArguments&
 Report restore_some_keys(const GlobalOptions& options, const BackupArguments& arguments) {
   const auto store = open_store(arguments.location, false);
   FailoverConnection target(options.server, arguments.target);
+  NodeLimits limits(target.nodes());
+  if (const std::optional<EvictionLimit> limit = limits.read_lowest()) {
+    refuse_eviction("under the target's policy " + limit->policy + ", the restored keys could displace any others",
+                    "Confine eviction with maxmemory-patterns, or set maxmemory-policy noeviction",
+                    arguments.allow_eviction);
+  }
+  limits.require_all_checked(arguments.allow_eviction);
   return restore_matching_keys(backup::Catalog(*store), arguments.request, target, backup_progress(options));
 }
 
@@ -389,7 +396,7 @@ Action define_restore(CLI::App& command) {
                     "Bring back only these keys, while the target serves; may be repeated")
         ->allow_extra_args(false)
         ->check(reject_empty)
-        ->excludes("--users", "--rehearsal", kAllowEvictionFlag);
+        ->excludes("--users", "--rehearsal");
   });
 }
 

@@ -104,8 +104,8 @@ Report restore_matching_keys(const backup::Catalog& catalog, const backup::Resto
     copy_matching_keys(scratch, request, restorer, progress);
   } catch (const std::runtime_error& error) {
     throw std::runtime_error(
-        absl::StrFormat("%s. At least %d keys are restored so far; run the command again for the others", error.what(),
-                        restorer.restored()));
+        absl::StrFormat("the restore has stopped after %d keys, and can be repeated once this is mended: %s",
+                        restorer.restored(), error.what()));
   }
   return matching_report(prepared, restorer);
 }
