@@ -91,6 +91,10 @@ void set_on_node(Node& node, const std::shared_ptr<const ConfigChange>& change, 
   }
   Result<Settings> settings = pairs.empty() ? *node.settings() : checked_settings(node, pairs);
   if (!settings) return send_outcome(send, settings.error());
+  // The leaders evict for all nodes, so patterns on this node alone would protect nothing.
+  if (settings->cluster && settings->eviction.patterns != node.settings()->eviction.patterns)
+    return send_outcome(
+        send, Error{ErrorCode::kInvalid, "ERR all nodes need the same maxmemory-patterns; use CAPSTAN CONFIG SET"});
   for (size_t i = 0; i < pairs.size(); i += 2) {
     if (const Directive& directive = *find_directive(pairs[i]); directive.means_nothing())
       log_warning("CONFIG SET " + std::string(directive.name) + " has no effect in Capstan");
@@ -145,9 +149,6 @@ Outcome set(Call& call) {
   const std::span<const std::string_view> pairs = call.args.subspan(2);
   // An isolated node must be able to leave the cluster's scope.
   const bool for_cluster = has_cluster_scope(session) && !given_value(pairs, "command-scope");
-  // The leaders evict for all nodes, so patterns on this node alone would protect nothing.
-  if (session.host.settings().cluster && !for_cluster && given_value(pairs, "maxmemory-patterns"))
-    return reply_error(call, "ERR all nodes need the same maxmemory-patterns; use CAPSTAN CONFIG SET");
   const auto change = std::make_shared<const ConfigChange>(
       ConfigChange{OwnedArguments(pairs), session.host.access().author(session), for_cluster});
   return on_first_worker(call, [change](Node& node, const SendReply& send) {
