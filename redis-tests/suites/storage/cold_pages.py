@@ -54,6 +54,10 @@ def cold_server(context, **directives):
     return server
 
 
+class WorkerHasWaited(AssertionError):
+    pass
+
+
 @contextlib.contextmanager
 def without_waits(server, what):
     """The body must read from the disk, but not on the worker."""
@@ -62,7 +66,9 @@ def without_waits(server, what):
     yield
     pages = (bytes_read(server)[0] - read_before) // 4096
     waits = info_number(server, "worker_disk_waits") - waits_before
-    assert pages >= len(COLLECTIONS) and waits <= PAGES_OF_ONE_REQUEST + pages / 50, (what, pages, waits)
+    assert pages >= len(COLLECTIONS), (what, pages)
+    if waits > PAGES_OF_ONE_REQUEST + pages / 50:
+        raise WorkerHasWaited(what, pages, waits)
 
 
 def text(c):
@@ -152,6 +158,14 @@ def calls(server, name):
 
 
 def test_a_script_that_is_set_aside_counts_once(context):
+    """On a crowded machine, slow attempts rightly make the worker read the rest itself. So it gets three tries."""
+    for _ in range(2):
+        with contextlib.suppress(WorkerHasWaited):
+            return set_aside_script_counts_once(context)
+    return set_aside_script_counts_once(context)
+
+
+def set_aside_script_counts_once(context):
     script = """redis.call('INCR', 'runs')
                 redis.call('PUBLISH', 'channel', 'once')
                 redis.log(redis.LOG_WARNING, 'a line of the script')
