@@ -26,6 +26,8 @@ void note_signal(int received) {
 
 inline void catch_stop_signals() {
   for (const int number : {SIGINT, SIGTERM}) std::signal(number, note_signal<stop_requested>);
+  // A lost terminal is a request to stop too, except under nohup. The shell and the kernel may both send the signal.
+  if (std::signal(SIGHUP, SIG_IGN) != SIG_IGN) std::signal(SIGHUP, [](int) { stop_requested = true; });
 }
 
 // SIGTERM only ends the process, because a reboot sends it while the source may still take writes.

@@ -1,6 +1,8 @@
 """restore --match brings some keys back into a cluster that keeps serving."""
 
+import os
 import select
+import signal
 import socket
 
 from testbed.backup.backup_commands import archive, back_up, restore
@@ -134,6 +136,22 @@ def test_a_lost_reply_undoes_no_write_of_a_client(context):
                 fields = tool.report()
         assert server.call("MGET", "changed", "deleted").plain() == [b"new", None]
         assert outcome(fields) == (True, 2, 0)
+
+
+def test_a_lost_terminal_leaves_no_copy_of_the_keys(context):
+    server, place, temporary = context.server(), new_place(context), context.enter(scratch_folder())
+    server.call("SET", "key", 1)
+    back_up(context, server, place)
+    command = ("restore", "--from", place, "--to", address(server), "--match", "*", "--replace")
+    for wrap, ends in (("env", "--default-signal=HUP"), True), (("nohup",), False):
+        server.call("CLIENT", "PAUSE", 600_000, "WRITE")
+        with Tool(context, *command, timeout_s=1, wrap=wrap, TMPDIR=str(temporary), PATH=os.defpath) as tool:
+            tool.wait_for(lambda: list(temporary.iterdir()), "the private server has its folder")
+            tool.process.send_signal(signal.SIGHUP)
+            if not ends:
+                server.call("CLIENT", "UNPAUSE")
+            assert tool.report()["ok"] != ends
+        assert not list(temporary.iterdir())
 
 
 def test_through_a_failover(context):
