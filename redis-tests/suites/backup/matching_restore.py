@@ -9,7 +9,7 @@ from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all,
                                          wait_archived, write_randomly)
 from testbed.cluster import CALM
-from testbed.harness import wait_for
+from testbed.harness import info, wait_for
 from testbed.marks import quick
 from testbed.programs import scratch_folder
 
@@ -136,6 +136,25 @@ def test_a_lost_reply_undoes_no_write_of_a_client(context):
                 fields = tool.report()
         assert server.call("MGET", "changed", "deleted").plain() == [b"new", None]
         assert outcome(fields) == (True, 2, 0)
+
+
+def test_no_command_is_repeated_after_its_token_has_expired(context):
+    server, place = context.server({"once-ttl": 1000}), new_place(context)
+    server.call("MSET", "changed", "old", "deleted", "old")
+    back_up(context, server, place)
+    server.call("FLUSHALL")
+
+    def write():
+        wait_for(lambda: server.call("DBSIZE").value == 2, "both keys are restored")
+        run_all(server, [("SET", "changed", "new"), ("DEL", "deleted")])
+        wait_for(lambda: info(server, "stats")["request_ids"] == "0", "the tokens expire")
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        target = f"127.0.0.1:{listener.getsockname()[1]}"
+        with Tool(context, "restore", "--from", place, "--to", target, "--match", "*", "--replace") as tool:
+            relay(listener, server, tool, write)
+            assert not tool.report()["ok"]
+    assert server.call("MGET", "changed", "deleted").plain() == [b"new", None]
 
 
 def test_a_lost_terminal_leaves_no_copy_of_the_keys(context):

@@ -2,17 +2,26 @@
 
 #include <absl/cleanup/cleanup.h>
 
+#include <algorithm>
+
 #include "base/clock.h"
 #include "tools/backup/interrupt.h"
 #include "tools/backup/shard_loader.h"
 
 namespace capstan::tools {
+namespace {
+
+int64_t numeric_setting(FailoverConnection& cluster, const std::string& name) {
+  return std::stoll(cluster.call_for_json({"CONFIG", "GET", name}).at(1).get<std::string>());
+}
+
+}  // namespace
 
 KeyRestorer::KeyRestorer(FailoverConnection& cluster, bool replaces)
     : cluster_(cluster),
       replaces_(replaces),
-      max_payload_bytes_(
-          std::stoull(cluster.call_for_json({"CONFIG", "GET", "proto-max-bulk-len"}).at(1).get<std::string>())),
+      max_payload_bytes_(static_cast<uint64_t>(numeric_setting(cluster, "proto-max-bulk-len"))),
+      once_ttl_ms_(numeric_setting(cluster, "once-ttl")),
       token_prefix_(std::to_string(backup::random_identity()) + '-') {}
 
 void KeyRestorer::select(Database database) {
@@ -38,7 +47,9 @@ void KeyRestorer::add_failure(std::string_view name, std::string_view error) {
   failures_.add(has_room ? error : "other errors", name);
 }
 
+// A repetition must arrive before the cluster forgets the tokens. The second half of their lifetime is its margin.
 void KeyRestorer::flush() {
+  const int64_t last_retry_ms = monotonic_ms() + once_ttl_ms_ / 2;
   for (int64_t progress_ms = monotonic_ms(); !batch_.empty();) {
     backup::throw_if_interrupted();
     const size_t waiting = batch_.size();
@@ -47,7 +58,7 @@ void KeyRestorer::flush() {
       connection_.reset();
       ++node_;
       backup::interruptible_sleep(std::chrono::milliseconds(100));
-      return monotonic_ms() - progress_ms < cluster_.patience_ms();
+      return monotonic_ms() < std::min(progress_ms + cluster_.patience_ms(), last_retry_ms);
     };
     try {
       send_batch();

@@ -43,6 +43,7 @@ class KeyRestorer {
   FailoverConnection& cluster_;
   const bool replaces_;
   const uint64_t max_payload_bytes_;
+  const int64_t once_ttl_ms_;
   const std::string token_prefix_;
   uint64_t tokens_ = 0;
   size_t node_ = 0;
