@@ -7,6 +7,7 @@ import re
 import shutil
 import socket
 import subprocess
+import time
 
 from testbed.cluster import DEADLINE_S, fields, local
 from testbed.harness import Skip, free_port, wait_for
@@ -35,7 +36,8 @@ class Balancer:
     def __init__(self, context):
         authority, folder = context.authority("ca"), context.enter(scratch_folder())
         self.context, self.tls, self.stats = context, authority.client(False), str(folder / "stats")
-        self.cluster = context.cluster(3, {"tls-auth-clients": "no"}, network="proxies", start=False)
+        self.cluster = context.cluster(3, {"tls-auth-clients": "no", "enable-debug-command": "yes"},
+                                       network="proxies", start=False)
         self.ports = {"strong": free_port(), "local": free_port()}
         text = shipped_text(authority)
         text = re.sub(r"(?m)^global\n(.+\n)+", f"global\n    stats socket {self.stats}\n", text)
@@ -128,6 +130,37 @@ def test_a_cut(context):
     cluster.heal()
     client = balancer.client_of_each_node("strong")[leader]
     wait_for(lambda: client.call("GET", "views").value == b"3", "the writes of both sides count", DEADLINE_S)
+
+
+def test_a_frozen_node_is_left_soon(context):
+    balancer = Balancer(context)
+    cluster = balancer.cluster
+    clients, leader = balancer.client_of_each_node("strong"), cluster.wait_for_leader()
+    leader.pause()
+    frozen_at = time.monotonic()
+    for level in balancer.ports:
+        balancer.wait_until_uses(level, cluster.others(leader))
+    took_s = time.monotonic() - frozen_at
+    print(f"left after {took_s:.2f} s")
+    assert took_s < 6
+    balancer.expect_service(clients, leader)
+
+
+def test_a_long_command_and_a_short_cut_drop_no_client(context):
+    context.require_deep()
+    balancer = Balancer(context)
+    cluster = balancer.cluster
+    clients = [client for level in balancer.ports for client in balancer.client_of_each_node(level).values()]
+    for node in cluster.nodes:
+        assert node.call("DEBUG", "SLEEP", 3).value == b"OK"
+        cluster.wait_until_serves()
+        cluster.isolate(node)
+        time.sleep(2)  # the length of the cut
+        cluster.heal()
+        cluster.wait_until_serves()
+        for level in balancer.ports:
+            balancer.wait_until_uses(level, cluster.nodes)
+    assert not any(map(is_closed, clients))
 
 
 def test_a_pause_of_all_nodes_drops_no_client(context):
