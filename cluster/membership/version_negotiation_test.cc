@@ -64,6 +64,40 @@ BOOST_AUTO_TEST_CASE(members_that_joined_count_and_removed_ones_do_not) {
   BOOST_TEST(versions.active() == 3u);
 }
 
+BOOST_AUTO_TEST_CASE(a_hold_of_any_member_lasts_until_the_finish) {
+  VersionNegotiation versions = among({0, 1, 2}, 2, 1);
+  BOOST_TEST(versions.receive(1, 2, 1, true));
+  BOOST_TEST(versions.receive(2, 1, 1));
+  versions.finish();
+  BOOST_TEST(versions.outdated_members() == std::vector<unsigned>{2});
+  BOOST_TEST(versions.receive(2, 2, 1));
+  BOOST_TEST((versions.active() == 1 && versions.is_held() && versions.outdated_members().empty()));
+  versions.finish();
+  BOOST_TEST((versions.active() == 2 && !versions.is_held()));
+}
+
+BOOST_AUTO_TEST_CASE(a_node_that_holds_follows_a_finish_elsewhere) {
+  VersionNegotiation versions(0, 2, 1, VersionNegotiation::Hold::kYes);
+  versions.set_members({0, 1});
+  BOOST_TEST(versions.receive(1, 2, 1));
+  BOOST_TEST(versions.active() == 1u);
+  BOOST_TEST(versions.receive(1, 2, 2, true));
+  BOOST_TEST(versions.active() == 2u);
+}
+
+BOOST_AUTO_TEST_CASE(an_empty_node_holds_only_an_upgrade) {
+  const auto version_after_meeting = [](ProtocolVersion supported, bool holds) {
+    VersionNegotiation versions(0, 2, 1, VersionNegotiation::Hold::kIfUpgrading);
+    versions.set_members({0, 1});
+    BOOST_TEST(versions.receive(1, supported, 1, holds));
+    versions.set_members({0});
+    return versions.active();
+  };
+  BOOST_TEST(version_after_meeting(2, false) == 2u);
+  BOOST_TEST(version_after_meeting(2, true) == 1u);
+  BOOST_TEST(version_after_meeting(1, false) == 1u);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::cluster

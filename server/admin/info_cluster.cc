@@ -87,6 +87,7 @@ void write_cluster(InfoText& text, const InfoContext& context) {
   const Peers* const peers = context.node.peers();
   if (peers == nullptr) return;
   text.field("cluster_protocol_version", context.node.active_protocol().version());
+  text.field("cluster_upgrade_held", peers->compatibility().is_upgrade_held() ? 1 : 0);
   text.field("cluster_resolve_policy_mismatch", peers->compatibility().nodes_with_other_policies());
 }
 

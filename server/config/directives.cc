@@ -345,6 +345,7 @@ constexpr Directive kDirectives[] = {
     with(integer("cluster-announce-redirect-port", "0", 0, 65535,
                  [](S& s, V v) { s.announce_redirect_port = number_of<uint16_t>(v); }),
          kFixed),
+    with(yes_no("cluster-hold-upgrade", "no", [](S& s, V v) { s.holds_upgrade = v == "yes"; }), kFixed),
     with(yes_no("cluster-require-secret", "yes", [](S& s, V v) { s.cluster_requires_secret = v == "yes"; }), kFixed),
     choice("command-scope", "cluster", "node cluster", [](S& s, V v) { s.commands_cover_cluster = v == "cluster"; }),
     also_named(yes_no("cluster-replica-no-failover", "no", [](S& s, V v) { s.leads_last |= v == "yes"; }),

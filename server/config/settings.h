@@ -114,8 +114,9 @@ struct Settings {
   std::optional<std::vector<std::string>> forced_survivors;  // --force-new-cluster, and the nodes it names
   bool tls_cluster = false;                                  // the nodes talk to each other over TLS
   bool cluster_requires_secret = true;                       // if the cluster port listens beyond loopback
-  bool is_command_scope_unset = false;                       // the cluster map supplies its default
-  uint16_t cluster_port = 0;                                 // to listen on; 0: as in the list of nodes
+  bool holds_upgrade = false;
+  bool is_command_scope_unset = false;  // the cluster map supplies its default
+  uint16_t cluster_port = 0;            // to listen on; 0: as in the list of nodes
   int64_t heartbeat_ms = 20;
   int64_t election_timeout_ms = 150;  // the shorter; the longer is twice as long
   int64_t stall_timeout_ms = 3000;

@@ -59,6 +59,7 @@ COVERED_ELSEWHERE = {
     "capstan|split": "resharding",
     "capstan|merge": "resharding",
     "capstan|cancel": "resharding",
+    "capstan|finishupgrade": "held_upgrade",
     "capstan|forgetids": "once_tokens",
     "capstan|hints": "cluster_hints",
     "capstan|repair": "cluster_repair",

@@ -19,6 +19,7 @@ LEFT_OUT = {
     "tls-*-file* tls-ca-cert-dir tls-cluster tls-auth-clients trace-endpoint": "the set-up chooses it",
     "cluster cluster-announce-* sentinel http-allowed-hosts": "it names hosts",
     "aclfile pidfile logfile daemonize supervised": "the test needs the process and its output",
+    "cluster-hold-upgrade": "it concerns only the directories of an earlier release",
     "syslog-*": "it would write to the machine's log",
     "replica-priority cluster-replica-no-failover": "the set-up chooses the leaders",
     "tls-auth-clients-user": "it needs client certificates",

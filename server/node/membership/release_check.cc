@@ -130,15 +130,26 @@ void ReleaseSurvey::take_message(const std::string& name, std::span<const std::s
   peer.supported = type == cluster::kVersionMessage ? in.number<ProtocolVersion>() : kFirstProtocol;
 }
 
+Result<> check_no_hold(const Settings& settings, std::string_view what) {
+  if (!settings.holds_upgrade) return {};
+  return Error{ErrorCode::kInvalid,
+               fmt::format("cluster-hold-upgrade cannot hold the upgrade of {}, whose first start is final. Copy the "
+                           "data directory, and remove the directive (see docs/guide/upgrading.md)",
+                           what)};
+}
+
 }  // namespace
 
 // A directory without an identity has never been part of a cluster, and a removed node has no peers.
 Result<> check_peer_releases(const Settings& settings) {
-  if (!settings.cluster || was_removed(settings)) return {};
+  if (!settings.cluster) return check_no_hold(settings, "a single node");
+  if (was_removed(settings)) return {};
   const Result<std::optional<cluster::Identity>> identity = load_identity(settings);
   if (!identity || !*identity) return identity ? Result<>() : identity.error();
   const Result<ProtocolVersion> stored = PeerCompatibility::load_version(shards_directory(settings));
   if (!stored || *stored >= kOldestProtocol) return stored ? Result<>() : stored.error();
+  if (Result<> checked = check_no_hold(settings, fmt::format("a release before 0.{}", kOldestProtocol)); !checked)
+    return checked;
 
   const Result<std::optional<cluster::ClusterMap>> map = load_map(settings);
   if (!map) return map.error();

@@ -17,7 +17,8 @@
 
 namespace capstan {
 
-// Fails if a running peer is too old, or does not state its version. It blocks, and changes no file.
+// Fails if a running peer is too old or does not state its version, or if an upgrade that should be held cannot be. It
+// blocks, and changes no file.
 Result<> check_peer_releases(const Settings& settings);
 
 std::vector<std::string> answer_version_request(ProtocolVersion supported);

@@ -57,12 +57,13 @@ Result<ProtocolVersion> PeerCompatibility::upgrade_version(const std::string& di
 }
 
 PeerCompatibility::PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory,
-                                     ProtocolVersion supported, ActiveProtocol& active)
+                                     ProtocolVersion supported, ActiveProtocol& active,
+                                     cluster::VersionNegotiation::Hold hold)
     : peers_(peers),
       self_(self),
       directory_(std::move(directory)),
       supported_(supported),
-      negotiation_(self, supported, active.version()),
+      negotiation_(self, supported, active.version(), hold),
       active_(active),
       peer_policies_(PeerStates::kCapacity),
       policies_differ_(PeerStates::kCapacity) {}
@@ -76,9 +77,25 @@ std::string PeerCompatibility::nodes_with_other_policies() const {
   return names;
 }
 
+// A node that is down may be returning to the old release. The version is stored first, so that an error has no effect.
+Result<> PeerCompatibility::finish_upgrade(const cluster::Nodes& nodes) {
+  if (active_.version() == supported_) return {};
+  negotiation_.set_members(current_members(nodes));
+  for (const unsigned node : current_members(nodes)) {
+    const std::string prefix = "ERR the upgrade cannot be finished, because " + nodes.all[node].name;
+    if (node != self_ && !peers_.connected(node)) return Error{ErrorCode::kNotFound, prefix + " is not connected"};
+    if (std::ranges::contains(negotiation_.outdated_members(), node))
+      return Error{ErrorCode::kInvalid, prefix + " runs an earlier release"};
+  }
+  if (const Result<> stored = store_version(directory_, supported_); !stored)
+    return Error{stored.error().code, "ERR " + stored.error().message};
+  negotiation_.finish();
+  return {};
+}
+
 std::string PeerCompatibility::announcement() const {
   resp::OutputBuffer out;
-  send_fields(&out, cluster::kVersionMessage, supported_, active_.version());
+  send_fields(&out, cluster::kVersionMessage, supported_, active_.version(), negotiation_.holds() ? "1" : "0");
   send_fields(&out, kPoliciesMessage, "1", own_policies_);
   send_fields(&out, kRequestLimitMessage, "1", own_request_limit_);
   return std::string(out.view());
@@ -88,8 +105,9 @@ Result<> PeerCompatibility::receive_version(unsigned node, std::span<const std::
   WordReader in(words.subspan(1));
   const auto supported = in.number<ProtocolVersion>();
   const auto active = in.number<ProtocolVersion>();
+  const bool holds = in.more() && in.next() == "1";
   if (!in.ok() || active > supported) return Error{ErrorCode::kInvalid, "a malformed version message"};
-  if (negotiation_.receive(node, supported, active)) return {};
+  if (negotiation_.receive(node, supported, active, holds)) return {};
   const std::string& outdated = active > supported_ ? peers_.names()[self_] : peers_.names()[node];
   return Error{ErrorCode::kInvalid, "the cluster uses protocol version " +
                                         std::to_string(std::max(active, negotiation_.active())) + ", which " +
@@ -138,9 +156,11 @@ bool PeerCompatibility::refresh(const Settings& settings) {
                 " differ from this node's, so the two may read different values from the same siblings");
   }
   negotiation_.set_members(current_members(*settings.cluster));
+  is_held_.store(negotiation_.is_held(), std::memory_order_relaxed);
+  const bool new_hold = std::exchange(announced_hold_, negotiation_.holds()) != negotiation_.holds();
   // On a full disk the node keeps the old version and tries again at the next call.
   const ProtocolVersion agreed = negotiation_.active();
-  if (agreed == active_.version() || !store_version(directory_, agreed)) return new_policies;
+  if (agreed == active_.version() || !store_version(directory_, agreed)) return new_policies || new_hold;
   active_.set(agreed);
   log_info("cluster: using protocol version " + std::to_string(agreed));
   return true;

@@ -4,7 +4,7 @@
 // Every replica has to apply a write, so the nodes also tell each other how much memory one request may need:
 //   request-limit 1 <bytes>
 //
-// Belongs to worker 0, except for the method marked for any thread.
+// Belongs to worker 0, except for the methods marked for any thread.
 #pragma once
 
 #include <atomic>
@@ -34,10 +34,14 @@ class PeerCompatibility {
   static Result<ProtocolVersion> upgrade_version(const std::string& directory);
   // The references outlive this object. `self` is this node's number, and `active` has the stored version.
   PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory, ProtocolVersion supported,
-                    ActiveProtocol& active);
+                    ActiveProtocol& active, cluster::VersionNegotiation::Hold hold);
 
   // Any thread. The comma-separated names of the connected nodes whose policies differ from this node's.
   std::string nodes_with_other_policies() const;
+  // Any thread.
+  bool is_upgrade_held() const { return is_held_.load(std::memory_order_relaxed); }
+  // Ends a hold, unless a member is old or not connected. The error is for a client. Call refresh() afterwards.
+  Result<> finish_upgrade(const cluster::Nodes& nodes);
 
   // The messages to send first on a link, and again after refresh() returned true.
   std::string announcement() const;
@@ -58,6 +62,8 @@ class PeerCompatibility {
   const ProtocolVersion supported_;
   cluster::VersionNegotiation negotiation_;
   ActiveProtocol& active_;
+  std::atomic<bool> is_held_ = false;
+  bool announced_hold_ = false;
   uint64_t own_policies_ = 0;
   uint64_t own_request_limit_ = UINT64_MAX;
   std::map<unsigned, uint64_t> request_limits_;         // by node

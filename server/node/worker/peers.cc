@@ -73,6 +73,12 @@ void announce_link(Node& node, unsigned peer, bool is_up) {
   for (unsigned i = 1; i < node.workers(); ++i) node.worker(0).post(i, announce);
 }
 
+cluster::VersionNegotiation::Hold upgrade_hold(const Settings& settings, bool is_new) {
+  using Hold = cluster::VersionNegotiation::Hold;
+  if (!settings.holds_upgrade) return Hold::kNo;
+  return is_new ? Hold::kIfUpgrading : Hold::kYes;
+}
+
 // Most large messages are writes, which need the most memory.
 void make_room_for(Node& node, const cluster::ArrivingMessage& message) {
   ClientHost& host = node.worker(0).host();
@@ -110,7 +116,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
       founding_(configured_, std::move(identity)),
       state_(founding_.state()),
       compatibility_(states_, states_.find(nodes_.me).value(), std::move(directory),
-                     node.environment().supported_protocol(), node.active_protocol()),
+                     node.environment().supported_protocol(), node.active_protocol(),
+                     upgrade_hold(*node.settings(), is_new)),
       lets_peer_begin_(PeerStates::kCapacity),
       lives_(PeerStates::kCapacity, consensus::kNoPeer),
       reported_(node.settings()->io_threads),

@@ -165,6 +165,12 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
   const Json zones = std::ranges::any_of(nodes, has_zone) ? zone_round_trips(server) : Json::array();
   text += table(zones, {"from-zone", "to-zone", "rtt-ms"});
   if (nodes.empty()) text += "Version: " + printable(version) + "\n";
+  const bool is_upgrade_held = server.info("cluster")["cluster_upgrade_held"] == "1";
+  if (is_upgrade_held) {
+    text +=
+        "The upgrade is held: the nodes can still return to the previous release, and some new features are off.\n"
+        "  When all nodes run the new release, make it final with: capstan-admin call CAPSTAN FINISHUPGRADE\n";
+  }
   text += missing_nodes_text(*health) + problems_text(entries);
   const bool has_all_reports = health->at("missing").empty();
   if (problems.empty() && nodes.empty()) {
@@ -187,6 +193,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
            {"problems", problems},
            {"health", entries},
            {"advice", advice},
+           {"upgrade-held", is_upgrade_held},
            {"version", version}},
           text};
 }

@@ -53,6 +53,15 @@ Outcome hints(Call& call) {
   });
 }
 
+Outcome finish_upgrade(Call& call) {
+  if (call.node->peers() == nullptr) return reply_error(call, "ERR a single node holds no upgrade");
+  return on_first_worker(call, [](Node& node, const SendReply& send) {
+    const Result<> finished = node.peers()->compatibility().finish_upgrade(*node.worker(0).settings().cluster);
+    node.peers()->refresh_compatibility();
+    send_outcome(send, finished);
+  });
+}
+
 // On the worker that has the shard; if another node leads it, that one is asked.
 Outcome transfer(Call& call) {
   const std::optional<int64_t> number = integer_argument(call, 2);
@@ -85,6 +94,8 @@ const std::initializer_list<std::string_view> kHelp = {
     "    The cluster-wide settings: the directives that all nodes share, and the placement.",
     "DEMOTE [FENCE]",
     "    Makes the cluster a read-only standby, whose data a link may replace. FENCE keeps links away too.",
+    "FINISHUPGRADE",
+    "    Ends the hold of cluster-hold-upgrade on all nodes. They cannot return to the earlier release afterwards.",
     "FORGETIDS <seconds>",
     "    Deletes request IDs and tokens of at least that age. Repeat it until it replies 0.",
     "HEALTH [LOCAL]",
@@ -256,6 +267,13 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Lists the subcommands"},
+    {.name = "finishupgrade",
+     .arity = 2,
+     .flags = kAdmin | kNoscript | kStale | kNoMulti,
+     .run = finish_upgrade,
+     .since = "capstan",
+     .complexity = "O(N) for N nodes",
+     .summary = "Makes a held upgrade final"},
     {.name = "forgetids",
      .arity = 3,
      .flags = kWrite | kAdmin | kNoscript | kNoMulti,
