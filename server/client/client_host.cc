@@ -251,6 +251,8 @@ bool ClientHost::reaches_most_nodes() const {
 
 std::string_view ClientHost::leader_of(ShardId shard) const { return redirector_->leader_of(shard); }
 
+std::span<const ShardId> ClientHost::long_leaderless_shards() const { return redirector_->long_leaderless_shards(); }
+
 void ClientHost::expect_memory(uint64_t bytes) { row_room_->expect(bytes); }
 
 bool ClientHost::holds_back_for_memory(const ClientShard& queue) { return row_room_->holds_back(queue); }

@@ -103,6 +103,7 @@ class ClientHost final : public ClientContext, public ReplySink {
   void collect_unsettled_writes(const Task& task, std::move_only_function<void(ShardClocks)> done) override;
   std::string_view leader_of(ShardId shard) const override;
   bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }
+  std::span<const ShardId> long_leaderless_shards() const override;
   void run_decided(const ReplyAddress& run) override;
   void share_end(uint64_t client, const RequestEnd& end) override;
   void task_blocked(const Task& task) override;

@@ -29,6 +29,20 @@ void Redirector::adopt_slot_table(const SlotTable& table) {
 void Redirector::set_route(ShardId shard, Route route) {
   if (shards_.size() <= shard) shards_.resize(shard + 1);  // its owner may have got the new table first
   shards_[shard] = {std::move(route), context_.turn().monotonic_now_ms()};
+  std::erase(long_leaderless_, shard);
+  resume_waiting();
+}
+
+int64_t Redirector::route_age_ms(ShardId shard) const {
+  return context_.turn().monotonic_now_ms() - shards_[shard].since_ms;
+}
+
+void Redirector::tick() {
+  long_leaderless_.clear();
+  for (const ShardId shard : context_.slot_table().ids()) {
+    if (leader_of(shard).empty() && route_age_ms(shard) > context_.settings().strong_timeout_ms)
+      long_leaderless_.push_back(shard);
+  }
   resume_waiting();
 }
 
@@ -77,8 +91,7 @@ Redirector::Verdict Redirector::check_key(const Session& session, const CommandS
 Redirector::Verdict Redirector::without_leader(ShardId shard, const BasicConsistency& consistency) {
   const int64_t timeout_ms =
       consistency.timeout_ms < 0 ? context_.settings().strong_timeout_ms : consistency.timeout_ms;
-  if (context_.turn().monotonic_now_ms() - shards_[shard].since_ms >= timeout_ms)
-    return {.error = "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
+  if (route_age_ms(shard) >= timeout_ms) return {.error = "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
   has_waiting_ = true;
   return {.wait = true};
 }

@@ -38,12 +38,14 @@ class Redirector {
   void adopt_slot_table(const SlotTable& table);
   void set_addresses(AddressOf address_of) { address_of_ = std::move(address_of); }
   void set_route(ShardId shard, Route route);
-  // Several times a second, so that commands which wait for a leader can time out.
-  void resume_waiting();
+  // Several times a second in a cluster, so that commands which wait for a leader can time out.
+  void tick();
 
   std::string_view leader_of(ShardId shard) const {
     return shard < shards_.size() ? shards_[shard].route.leader : std::string_view();
   }
+  // See ReplySink.
+  std::span<const ShardId> long_leaderless_shards() const { return long_leaderless_; }
   bool leads(ShardId shard) const { return shards_[shard].route.leads; }
   // This node has a replica of the shard, and reaches its leader.
   bool follows(ShardId shard) const { return shards_[shard].route.has_replica && !leader_of(shard).empty(); }
@@ -74,11 +76,14 @@ class Redirector {
   Verdict check_key(const Session& session, const CommandSpec& spec, Router::Location key,
                     const BasicConsistency& consistency);
   Verdict without_leader(ShardId shard, const BasicConsistency& consistency);
+  int64_t route_age_ms(ShardId shard) const;
+  void resume_waiting();
 
   ClientContext& context_;
   const std::function<void()> resume_;
   AddressOf address_of_;
   std::vector<Entry> shards_;  // by id
+  std::vector<ShardId> long_leaderless_;
   bool has_waiting_ = false;
 };
 

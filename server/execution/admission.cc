@@ -28,6 +28,8 @@ std::string no_replica_error(ShardId shard) {
   return "CLUSTERDOWN no replica of shard " + std::to_string(shard) + " can be reached";
 }
 
+std::string no_leader_error(ShardId shard) { return "CLUSTERDOWN no leader for shard " + std::to_string(shard); }
+
 bool uses_quorums(const BasicConsistency& consistency) {
   return consistency.level == Level::kEventual || consistency.write.is_set() || consistency.read.is_set();
 }
@@ -50,12 +52,22 @@ bool takes_write_at_once(const BasicConsistency& consistency, Shard& shard) {
          (quorums.strong_lag().last_entry() == 0 && !quorums.knows_that_it_lags());
 }
 
-// Returns the error for a write that cannot meet its W. A write that may have begun to take effect has to end.
+// Such a task has to end, because a refusal would say that it has had no effect.
+bool may_have_begun(const Task& task) {
+  return task.is_internal() || task.state || task.ticket.is_lost || task.spanning->decided;
+}
+
+// A client that names a TIMEOUT wants to wait. The server repeats a task without a time of arrival itself, and relies
+// on its wait. A run returns its commands, which are then judged one by one.
+bool fails_without_majority(const Task& task) {
+  return task.consistency.has_default_timeout && task.arrived_ms != 0 && !task.remote && !task.is_run() &&
+         !task.has_blocked() && !may_have_begun(task);
+}
+
+// Returns the error for a write that cannot meet its W.
 std::optional<std::string> refusal_for_write_quorum(const Task& task, Shard& shard) {
   const Quorum& write = task.consistency.write;
-  if (!write.is_set() || task.is_internal() || task.state || task.ticket.is_lost || task.spanning->decided ||
-      is_mutant(QuorumWriteMutant::kRunsWithoutQuorum))
-    return std::nullopt;
+  if (!write.is_set() || may_have_begun(task) || is_mutant(QuorumWriteMutant::kRunsWithoutQuorum)) return std::nullopt;
   const QuorumTally possible = shard.clustered() ? shard.quorums()->possible_acknowledgements(write, task.level())
                                                  : QuorumTally{1, write.needed(1)};
   if (possible.met()) return std::nullopt;
@@ -165,6 +177,9 @@ Admission::Verdict Admission::check(Task& task) {
     if (!task.remote && shards_.placement() == nullptr && !shard.replica().exists()) {
       return refused("CLUSTERDOWN bootstrap incomplete: all nodes of a new cluster must connect once");
     }
+  } else if (const std::optional<ShardId> lost = timeouts_.find_unreachable(task);
+             lost && fails_without_majority(task)) {
+    return refused(no_leader_error(*lost));
   }
   if (uses_quorums(task.consistency) && shard.quorums() == nullptr) return wait_or_forward(task);
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
@@ -332,8 +347,8 @@ std::string Admission::timeout_error(Task& task, bool is_overloaded) const {
     const bool led = shards_.leads(task.shard) || shards_.leader_elsewhere(task.shard);
     const Consistency& asked = task.consistency;
     if (led && (!asked.after.empty() || asked.session || asked.max_age_ms >= 0)) return std::string(kNotRecentError);
+    if (!led) return no_leader_error(task.shard);
     const std::string name = "shard " + std::to_string(task.shard);
-    if (!led) return "CLUSTERDOWN no leader for " + name;
     if (waits_for_backlog(task, shard))
       return "CLUSTERDOWN the command needs weak writes that have not reached a majority of " + name + " yet";
     if (is_overloaded) return "OVERLOADED earlier writes wait for memory or the disk";

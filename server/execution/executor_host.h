@@ -163,6 +163,8 @@ class ReplySink {
   virtual std::string_view leader_of(ShardId shard) const = 0;
   // On a single node every shard has one.
   virtual bool has_leader(ShardId shard) const = 0;
+  // The shards that have had no leader for longer than `strong-timeout`.
+  virtual std::span<const ShardId> long_leaderless_shards() const = 0;
   // The run will commit. Its replies follow later.
   virtual void run_decided(const ReplyAddress& run) = 0;
   // Calls Timeouts::add_end() on the other workers.

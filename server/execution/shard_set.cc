@@ -46,6 +46,23 @@ const cluster::ShardPlacement* ShardSet::placement_of(ShardId id) const {
   return placement_ && placement_->shards.contains(id) ? &placement_->shards.at(id) : nullptr;
 }
 
+bool ShardSet::lacks_majority(ShardId id) const {
+  const cluster::ShardPlacement* const placed = placement_of(id);
+  if (placed == nullptr) return false;
+  const auto has_majority = [this](const cluster::ReplicaSet& replicas) {
+    int balance = 0;
+    for (const cluster::PlacedReplica& replica : replicas) {
+      const std::optional<unsigned> node = host_.find_node(replica.node);
+      // The link of a frozen node stays open.
+      const bool is_reached =
+          replica.node == host_.nodes().me || (node && host_.peers.connected(*node) && !host_.peers.is_dead(*node));
+      if (replica.voter) balance += is_reached ? 1 : -1;
+    }
+    return balance > 0;
+  };
+  return !has_majority(placed->replicas) && !has_majority(placed->next);
+}
+
 Result<> ShardSet::adopt_map(cluster::MapSnapshot map, consensus::PeerId disk) {
   if (!placement_ || placement_->nodes != map->nodes)
     ring_.emplace(std::vector<cluster::Node>(map->nodes.begin(), map->nodes.end()));

@@ -83,6 +83,8 @@ class ShardSet {
   const std::vector<unsigned>& coordinators(ShardId id) const { return by_id_[id].coordinators; }
   // See LocalReplica.
   Clock last_served(ShardId id) const { return by_id_[id].replica ? by_id_[id].replica->last_served() : Clock(); }
+  // Whether too few voters of any worker's shard are connected for it to have a leader. False without a map.
+  bool lacks_majority(ShardId id) const;
   bool leads(ShardId id) const;
   // The leader's node name; empty if none is known.
   std::string_view leader_of(ShardId id) const;

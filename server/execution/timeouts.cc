@@ -102,6 +102,16 @@ std::optional<ShardId> Timeouts::find_leaderless(const TimedRequest& request) co
                     [this](ShardId shard) { return shard != kAnyTransaction && !host_.sink.has_leader(shard); });
 }
 
+// Once a majority is connected again, requests wait for its election.
+std::optional<ShardId> Timeouts::find_unreachable(const Task& task) const {
+  const std::span<const ShardId> leaderless = host_.sink.long_leaderless_shards();
+  if (leaderless.empty()) [[likely]]
+    return std::nullopt;
+  return find_shard(timed(task), [&](ShardId shard) {
+    return std::ranges::contains(leaderless, shard) && shards_.lacks_majority(shard);
+  });
+}
+
 // A LOCAL request may still run if it need not wait.
 bool Timeouts::is_too_late(const Task& task) const {
   return lost_ms(timed(task)) - RequestDeadline::kGraceMs / 2 > task.consistency.timeout_ms &&

@@ -45,6 +45,8 @@ class Timeouts {
   // Whether failed requests of its connection have used up the task's time.
   bool is_too_late(const Task& task) const;
   std::string too_late_error() const;
+  // Returns a shard that the STRONG task needs, and that has been out of reach for longer than the default timeout.
+  std::optional<ShardId> find_unreachable(const Task& task) const;
   // Whether the task is a write behind a failed request of a client that has gone.
   bool is_dropped(const Task& task) const;
 

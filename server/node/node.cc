@@ -356,8 +356,19 @@ void Node::publish(Worker& caller, const SettingsSnapshot& settings, const std::
 }
 
 void Node::shut_down(Worker& caller, bool flush) {
+  wants_restart_.store(false);
   if (shutting_down_.exchange(true)) return;
   flush_at_end_.store(flush);
+  stop_workers(caller);
+}
+
+void Node::restart(Worker& caller) {
+  if (shutting_down_.exchange(true)) return;
+  wants_restart_.store(true);
+  stop_workers(caller);
+}
+
+void Node::stop_workers(Worker& caller) {
   // First nobody takes anything new, so that nobody waits for a worker that has ended. Then other nodes lead.
   const auto finish = [](Worker& self) {
     self.on_every_worker([](Worker& worker) { worker.finish(); }, [](Worker&) {});

@@ -103,12 +103,16 @@ class Node {
   // `flush` is false: the journal has everything), the journal is synced, run() returns. On any worker; several calls
   // are one. Returns at once.
   void shut_down(Worker& caller, bool flush);
+  // On any worker. Shuts down, and has the caller of run() start the process again. A later shut_down() cancels that.
+  void restart(Worker& caller);
+  bool wants_restart() const { return wants_restart_.load(); }
   bool shutting_down() const { return shutting_down_.load(); }
   bool flush_at_end() const { return flush_at_end_.load(std::memory_order_relaxed); }
 
  private:
   Node(SettingsSnapshot settings, NodeEnvironment& environment);
   Result<> start();
+  void stop_workers(Worker& caller);
   static void retire_groups(Worker& caller, const std::function<void(Worker&)>& done);
   Result<cluster::ShardLayout> open_directory();
   Result<> open_shards();
@@ -146,6 +150,7 @@ class Node {
   std::atomic<int64_t> last_save_ms_{0};
   Result<> outcome_;
   std::atomic<bool> shutting_down_{false};
+  std::atomic<bool> wants_restart_{false};
   std::atomic<bool> flush_at_end_{true};
 };
 

@@ -1,19 +1,15 @@
 #include "server/process/rejoin.h"
 
-#include <fcntl.h>
 #include <unistd.h>
 
-#include <array>
-#include <cerrno>
-#include <climits>
 #include <cstdlib>
 #include <mutex>
 #include <utility>
 
 #include "base/clock.h"
-#include "base/number_text.h"
 #include "lmdb-store/io/file.h"
 #include "server/process/log.h"
+#include "server/process/restart.h"
 #include "server/process/small_files.h"
 
 namespace capstan {
@@ -21,32 +17,20 @@ namespace {
 
 // The mark is the directory that will receive the data, so a start can finish an interrupted move.
 constexpr const char* kPendingDirectory = "/outdated.pending";
-constexpr const char* kRestartedVariable = "_CAPSTAN_RESTARTED";
 
-struct RestartPlan {
+struct RejoinPlan {
   std::string directory;
-  std::vector<std::string> command_line;
   std::once_flag marked;
 };
 
-RestartPlan& restart_plan() {
-  static RestartPlan plan;
+RejoinPlan& rejoin_plan() {
+  static RejoinPlan plan;
   return plan;
 }
 
 [[noreturn]] void abandon_rejoin(const Error& error) {
   log_warning(error.message + ". Start this node with an empty directory");
   std::_Exit(EXIT_FAILURE);
-}
-
-// LMDB, for one, leaves its data file open across exec.
-void close_descriptors_on_exec() {
-  const Result<std::vector<std::string>> names = lmdb_store::posix_file_system().list("/proc/self/fd");
-  if (!names) return;
-  for (const std::string& name : *names) {
-    const auto descriptor = static_cast<int>(parse_integer(name).value_or(0));
-    if (descriptor > STDERR_FILENO) ::fcntl(descriptor, F_SETFD, FD_CLOEXEC);
-  }
 }
 
 // The configuration file may name none of today's nodes.
@@ -59,19 +43,10 @@ Result<> keep_cluster_map(const std::string& from, const std::string& to) {
 
 }  // namespace
 
-void enable_rejoin(std::string directory, const std::vector<std::string_view>& arguments) {
-  RestartPlan& plan = restart_plan();
-  plan.directory = std::move(directory);
-  std::array<char, PATH_MAX> program{};
-  const bool found = ::readlink("/proc/self/exe", program.data(), program.size() - 1) > 0;
-  plan.command_line.emplace_back(found ? program.data() : program_invocation_name);
-  for (const std::string_view argument : arguments) plan.command_line.emplace_back(argument);
-}
-
-bool restarted_to_rejoin() { return std::getenv(kRestartedVariable) != nullptr; }
+void enable_rejoin(std::string directory) { rejoin_plan().directory = std::move(directory); }
 
 void mark_data_outdated(std::string_view reason) {
-  RestartPlan& plan = restart_plan();
+  RejoinPlan& plan = rejoin_plan();
   CHECK(!plan.directory.empty(), reason);
   std::call_once(plan.marked, [&] {
     log_warning("the data directory is outdated: " + std::string(reason) + ". This node rejoins as a new member");
@@ -83,17 +58,7 @@ void mark_data_outdated(std::string_view reason) {
 
 void rejoin_as_new_member(std::string_view reason) {
   mark_data_outdated(reason);
-  std::vector<std::string>& command_line = restart_plan().command_line;
-  std::vector<char*> arguments = {program_invocation_name};
-  for (size_t i = 1; i < command_line.size(); ++i) arguments.push_back(command_line[i].data());
-  arguments.push_back(nullptr);
-  std::string restarted = std::string(kRestartedVariable) + "=1";
-  std::vector<char*> environment = {restarted.data()};
-  for (char** variable = environ; *variable != nullptr; ++variable) environment.push_back(*variable);
-  environment.push_back(nullptr);
-  close_descriptors_on_exec();
-  ::execve(command_line[0].c_str(), arguments.data(), environment.data());
-  abandon_rejoin(system_error(errno, "cannot restart " + command_line[0]));
+  abandon_rejoin(restart_process());
 }
 
 Result<> set_outdated_data_aside(const std::string& directory) {

@@ -4,16 +4,13 @@
 
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "base/result.h"
 
 namespace capstan {
 
-// Called once by main(), with the arguments after the program's name. Without it, a rejoin aborts the process.
-void enable_rejoin(std::string directory, const std::vector<std::string_view>& arguments);
-// Whether this process has restarted itself.
-bool restarted_to_rejoin();
+// Called once by main(), together with enable_restart(). Without it, a rejoin aborts the process.
+void enable_rejoin(std::string directory);
 
 // Durable: every later start sets the data aside. Ends the process if the mark cannot be written.
 void mark_data_outdated(std::string_view reason);

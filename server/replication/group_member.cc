@@ -776,7 +776,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.catch_up = catch_up_->progress();
   status.history_bytes = history_->files().bytes();
   for (const auto& [id, log] : writers_.logs().logs()) status.writer_log_bytes += log.memory_bytes();
-  rebuilds_.describe(status);
+  rebuilds_.describe(status, now);
   for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;
     const bool own = end.log == writers_.identity().log;

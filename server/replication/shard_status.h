@@ -85,6 +85,7 @@ struct ShardStatus {
   uint64_t history_bytes = 0;  // on disk, for other replicas
   std::optional<CatchUpProgress> transfer = {};
   std::string transfer_waits_for = {};
+  bool is_transfer_stranded = false;  // it has long had no source, and a restart would bring back a kept copy
   bool expiry_awaits_site = false;
 };
 

@@ -33,6 +33,7 @@
 #include "server/process/machine_memory.h"
 #include "server/process/memory_use.h"
 #include "server/process/rejoin.h"
+#include "server/process/restart.h"
 #include "server/process/socket_group.h"
 #include "server/startup/redis_files.h"
 #include "server/startup/renamed_commands.h"
@@ -234,6 +235,7 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
   health::NodeMonitor monitor(*node.value());
   node.value()->set_observer(monitor);
   const Result<> served = node.value()->run();
+  if (served && node.value()->wants_restart()) return log_and_fail(*settings, restart_process());
   return served ? EXIT_SUCCESS : log_and_fail(*settings, served.error());
 }
 
@@ -277,8 +279,9 @@ int serve(std::vector<std::string_view> words) {
   set_log_hides_keys(settings->hides_keys_in_log);
   if (const Result<> checked = check_first_start(*settings); !checked) return log_and_fail(*settings, checked.error());
   install_crash_report(name_for_crash_report);
-  enable_rejoin(settings->directory, words);
-  if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
+  enable_restart(words);
+  enable_rejoin(settings->directory);
+  if (settings->daemonize && !has_restarted() && daemon(1, 0) != 0) return fail("cannot go to the background");
   set_background_purge(settings->background_purge);
   std::signal(SIGHUP, SIG_IGN);  // the terminal that it was started from may go
   return run(warnings, std::make_shared<Settings>(settings.value()), configuration.cluster_secret_files());

@@ -125,10 +125,11 @@ def test_a_last_copy_returns_to_its_old_state(context):
     sites = Sites(context, 1, 1).diverge()
     sites.lose_the_east_during_a_transfer()
     (west,) = sites.west
-    sites.wait_for_status("Restart this node")
-    west.terminate()
+    starts = west.log().count("ready to accept")
+    sites.wait_for_status("A restart of this node")
     assert previous_files(west)
-    wait_for_log(west.start(), "returning to the state from before")
+    wait_for_log(west, "returning to the state from before")
+    wait_for(lambda: west.log().count("ready to accept") == starts + 1, "the node has restarted itself", DEADLINE_S)
     sites.expect(b"old")
     assert west.call("CONSISTENCY", "EVENTUAL", "TIMEOUT", 200, "GET", "own").is_error
     sites.fail_over()

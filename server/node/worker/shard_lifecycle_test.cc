@@ -66,7 +66,7 @@ struct OneWorker {
     }
     completions.drain();
     lifecycle.turn();
-    host.redirector().resume_waiting();
+    host.redirector().tick();
     host.clients().resume_connections();
     host.executor().run_ready();
     host.mailbox().run_posted();

@@ -18,6 +18,7 @@
 #include "server/node/worker/deadline_timer.h"
 #include "server/node/worker/publication_relay.h"
 #include "server/node/worker/shard_lifecycle.h"
+#include "server/node/worker/stranded_transfers.h"
 #include "server/node/worker/worker_charges.h"
 #include "server/process/fiber.h"
 #include "server/process/log.h"
@@ -153,7 +154,7 @@ void Worker::tick() {
     journal_->request_sync();
   }
   if (node_.peers() != nullptr) {
-    host_.redirector().resume_waiting();
+    host_.redirector().tick();
     executor().check_deadlines();
     mend_groups();
     for (const auto& shard : executor().shards()) {
@@ -161,6 +162,7 @@ void Worker::tick() {
     }
     requests_.tick(now);
     apply_member_state(*this);
+    watch_stranded_transfers(*this);
     if (index() == 0) {
       node_.peers()->gate().tick();
       node_.peers()->clock_guard().tick();

@@ -22,6 +22,8 @@ constexpr consensus::Time kRepairAlignTimeout = 10'000 * consensus::kMillisecond
 constexpr int64_t kLeadingSourceTimeoutMs = 60'000;
 constexpr int64_t kOtherSourceTimeoutMs = 5'000;
 constexpr consensus::Time kStalledTurn = 30'000 * consensus::kMillisecond;
+constexpr consensus::Time kLeastSourcePatience = 5'000 * consensus::kMillisecond;
+constexpr consensus::Time kMostSourcePatience = 300'000 * consensus::kMillisecond;
 
 }  // namespace
 
@@ -110,12 +112,16 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
   if (!wanted()) close();  // the missing records arrived before the answer
   if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
   totals_.bytes += wire_bytes(words);
+  source_heard_at_ = now;
   if (has_turn_) turn_ends_ = now + kStalledTurn;
   const bool begun = rebuild_->begun();
   Result<> taken = rebuild_->receive(words, now / consensus::kMillisecond);
   if (!begun && rebuild_->begun()) {
     log_info("shard " + std::to_string(shard_) + ": rebuilding this replica from " + std::string(node));
-    if (!group().rebuilding()) group().begin_rebuild(now);
+    if (!group().rebuilding()) {
+      replacing_since_ = now;
+      group().begin_rebuild(now);
+    }
   }
   return taken;
 }
@@ -271,7 +277,16 @@ void RebuildDriver::finish(Time now) {
   leave_queue();
 }
 
-void RebuildDriver::describe(ShardStatus& status) const {
+// A return to the old state discards the transfer's work, so the patience grows with that work. Otherwise a link that
+// fails now and then would never carry a long transfer to its end.
+bool RebuildDriver::is_stranded(Time now) const {
+  const Time patience = std::clamp(source_heard_at_ - replacing_since_, kLeastSourcePatience, kMostSourcePatience);
+  const bool has_source = rebuild_ && (is_reachable(rebuild_->source()) || rebuild_->state() == Rebuild::State::kDone);
+  return keeps_old_state_ && group().rebuilding() && !has_source && now - source_heard_at_ > patience;
+}
+
+void RebuildDriver::describe(ShardStatus& status, Time now) const {
+  status.is_transfer_stranded = is_stranded(now);
   if (group().rebuilding()) status.rebuilt_keys = rebuild_ ? rebuild_->keys() : 0;
   if (rebuild_) status.transfer = rebuild_->progress();
   status.transfer_waits_for = waits_for_;
@@ -283,7 +298,7 @@ void RebuildDriver::describe(ShardStatus& status) const {
   const bool has_source = rebuild_ && rebuild_->waiting_ms(boot_ns() / consensus::kMillisecond) < kOtherSourceTimeoutMs;
   if (has_source || !group().rebuilding()) return;
   status.transfer_waits_for = "no source answers";
-  if (keeps_old_state_) status.transfer_waits_for += ". Restart this node to serve its earlier state";
+  if (keeps_old_state_) status.transfer_waits_for += ". A restart of this node brings back its earlier state";
 }
 
 consensus::Time RebuildDriver::next_deadline(Time deadline) const {

@@ -79,7 +79,7 @@ class RebuildDriver {
   std::optional<Clock> needed(Time now) const { return server_.needed(now); }
   // The result of a transfer that is complete but not yet durable.
   const std::optional<Rebuild::Outcome>& finished() const { return finished_; }
-  void describe(ShardStatus& status) const;
+  void describe(ShardStatus& status, Time now) const;
 
   const Totals& totals() const { return totals_; }
 
@@ -108,6 +108,7 @@ class RebuildDriver {
   consensus::Group& group() const { return services_.replica.group(); }
   bool lacks_records() const;
   bool wanted() const;
+  bool is_stranded(Time now) const;
   void close();
   void start(Time now);
   void advance(Time now);
@@ -118,7 +119,9 @@ class RebuildDriver {
   const Services services_;
   TransferServer server_;
   SiteTurns turns_;
-  Time turn_ends_ = 0;  // unless the transfer advances
+  Time turn_ends_ = 0;        // unless the transfer advances
+  Time replacing_since_ = 0;  // when the old state stopped serving
+  Time source_heard_at_ = 0;
   bool has_turn_ = false;
   bool defers_ = false;
   bool keeps_old_state_ = false;
