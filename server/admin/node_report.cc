@@ -12,6 +12,7 @@
 #include "lmdb-store/io/disk.h"
 #include "lmdb-store/io/sync_timer.h"
 #include "server/acl/user.h"
+#include "server/admin/every_worker.h"
 #include "server/admin/node_figures.h"
 #include "server/client/access_control.h"
 #include "server/node/layout_keeper.h"
@@ -168,6 +169,13 @@ void gather_report(Worker& caller, ReportParts parts, std::function<void(const N
       [workers, parts, tls_ports, done = std::move(done)](Worker& worker) {
         done(report_node(worker, std::move(*workers), parts, tls_ports));
       });
+}
+
+void gather_shard_statuses(Worker& caller, const std::function<void(const std::vector<ShardStatus>&)>& done) {
+  const auto add = [](Worker& worker, std::vector<ShardStatus>& own) {
+    for (const auto& shard : worker.executor().shards()) own.push_back(worker.executor().shards().status(*shard));
+  };
+  collect_from_workers<std::vector<ShardStatus>>(caller, add, done);
 }
 
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports) {

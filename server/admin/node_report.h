@@ -77,6 +77,9 @@ struct NodeReport {
 void gather_report(Worker& caller, ReportParts parts, std::function<void(const NodeReport&)> done,
                    bool tls_ports = false);
 
+// Calls `done` on the caller's worker, with the status of all this node's shards.
+void gather_shard_statuses(Worker& caller, const std::function<void(const std::vector<ShardStatus>&)>& done);
+
 // The cluster as this node sees it now, given the status of all its shards. Call it on the worker's thread.
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports = false);
 

@@ -68,6 +68,7 @@ SentinelView::SentinelView(const Topology& topology, const Settings& settings, c
       sentinel.port = member.address.sentinel_port;
   }
   master_.down |= topology.leader(shard) == nullptr;
+  if (client.has_local_master) master_ = instance_of(topology.self());
   epoch_ = shard.term;
   add_holders(topology, shard);
 }

@@ -26,6 +26,7 @@ class SentinelView {
     ListenerKind listener = ListenerKind::kPlain;
     std::string local_address = {};  // as Session has it
     bool tls = false;
+    bool has_local_master = false;  // see LocalMaster
   };
 
   SentinelView(const Topology& topology, const Settings& settings, const Client& client);

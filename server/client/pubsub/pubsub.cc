@@ -5,6 +5,7 @@
 #include <memory>
 #include <optional>
 
+#include "base/hash.h"
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
 #include "server/client/redirector.h"
@@ -62,6 +63,7 @@ class EncodedMessage {
 
 bool may_receive(const Session& session, const Publication& publication, const Topic* pattern) {
   if (publication.sentinel_event && publication.for_tls != session.tls) return false;
+  if (publication.only_user != 0 && publication.only_user != hash64(session.user->name())) return false;
   if (session.listener == ListenerKind::kSentinel) return publication.sentinel_event;
   // An application that subscribes to all its channels does not expect these.
   if (publication.sentinel_event) return pattern == nullptr || pattern->name != "*";

@@ -37,7 +37,8 @@ struct Publication {
   bool sharded = false;               // SPUBLISH: to a shard channel
   std::optional<unsigned> only_node;  // nullopt: for this node and all others
   bool sentinel_event = false;
-  bool for_tls = false;  // a sentinel event names ports, so it goes either to TLS clients or to the others
+  bool for_tls = false;    // a sentinel event names ports, so it goes either to TLS clients or to the others
+  uint64_t only_user = 0;  // of a sentinel event: the hash of the name of the user whom it is for; 0: it is for all
   MessageId id = {};
 };
 

@@ -16,6 +16,7 @@
 #include "server/commands/admin/cluster/presentation.h"
 #include "server/commands/admin/cluster/topology_reply.h"
 #include "server/node/node.h"
+#include "server/node/sentinel/local_master.h"
 
 namespace capstan {
 namespace {
@@ -66,7 +67,7 @@ struct ReportReader {
 // Returns the function that gathers the report and replies, once the node's role is chosen.
 std::function<void(ReportedRole)> report_sender(const Session& session, ReportParts parts, const ReportText& text_of,
                                                 bool shows_role) {
-  ReportReader reader{{session.listener, session.local_address, session.tls},
+  ReportReader reader{{session.listener, session.local_address, session.tls, has_local_master(session)},
                       session.default_level(session.host.settings()),
                       appears_standalone(session),
                       std::nullopt};

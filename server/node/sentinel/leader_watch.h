@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "server/client/redirector.h"
+#include "server/node/sentinel/local_master.h"
 #include "server/node/sentinel/role_arbiter.h"
 #include "server/node/sentinel/sentinel_events.h"
 
@@ -26,6 +27,7 @@ class LeaderWatch {
   Result<> fail_over_to(std::string_view node);
   // On worker 0.
   RoleArbiter& roles() { return roles_; }
+  LocalMaster& local_master() { return local_master_; }
 
  private:
   void publish_sentinel_events(bool tls);
@@ -36,6 +38,7 @@ class LeaderWatch {
   SentinelEvents tls_events_;  // TLS clients are told other ports
   int64_t next_events_ms_ = 0;
   RoleArbiter roles_{worker_};
+  LocalMaster local_master_{worker_};
 };
 
 }  // namespace capstan

@@ -20,7 +20,8 @@ constexpr std::string_view kNoSuchMaster = "ERR No such master with that name";
 bool names_master(const Call& call) { return call.args[2] == call.session->host.settings().master_name(); }
 
 Outcome reply_as_sentinel(Call& call, const WriteSentinelReply& write) {
-  const SentinelView::Client client{call.session->listener, call.session->local_address, call.session->tls};
+  const SentinelView::Client client{call.session->listener, call.session->local_address, call.session->tls,
+                                    has_local_master(*call.session)};
   return reply_from_topology(
       call, [&host = call.session->host, client, write](const Topology& topology, resp::Writer& writer) {
         write(SentinelView(topology, host.settings(), client), writer);

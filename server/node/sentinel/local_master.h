@@ -1,0 +1,40 @@
+// Lets a node that is cut off be the Sentinel master for the users whose weak logins it can still serve
+// (docs/reference/sentinel.md, "In a partition"). Worker 0 chooses those users, and every worker has a copy of the set.
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "server/admin/topology.h"
+
+namespace capstan {
+
+class Session;
+class Worker;
+
+class LocalMaster {
+ public:
+  explicit LocalMaster(Worker& worker) : worker_(worker) {}
+
+  bool serves(const std::string& user) const { return users_.contains(user); }
+  // On worker 0, a few times per second.
+  void review();
+
+ private:
+  using Users = std::set<std::string>;
+
+  bool is_cut_off() const;
+  Users choose_users(const Topology& topology) const;
+  void switch_to(const Users& users, const std::vector<ShardStatus>& shards);
+  void announce(const Users& before, const Topology& topology, bool tls) const;
+
+  Worker& worker_;
+  Users users_;
+  bool is_reviewing_ = false;
+};
+
+// Whether SENTINEL names this node to the session's user.
+bool has_local_master(const Session& session);
+
+}  // namespace capstan
