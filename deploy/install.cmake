@@ -1,4 +1,5 @@
-# The rules of `cmake --install`, and the Debian package that CPack makes from them.
+# The rules of `cmake --install`, and the Debian package that CPack makes from them. archive/build.sh makes the
+# tar archive from that package.
 include(GNUInstallDirs)
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
 # Installed as a file, the server is not stripped. Its crash report needs the symbol table.

@@ -8,7 +8,7 @@ server_packages=(binutils libc6-dev ninja-build pkg-config ccache libevent-dev l
   liblzf-dev liblz4-dev libre2-dev libboost-dev libsimdjson-dev redis-tools mold)
 build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev
   python3)
-packaging_packages=(dpkg-dev file)
+packaging_packages=(dpkg-dev file patchelf)
 test_libraries=(libboost-test-dev libhiredis-dev libfuse3-dev)
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
   python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
@@ -56,7 +56,7 @@ can_do_without() {  # package
   case $1 in
     ccache | mold | iproute2 | libclang-rt-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
     e2fsprogs | debootstrap | mmdebstrap | buildah | qemu-* | ca-certificates | lintian | jq | systemd) ;;
-    dpkg-dev) ! has_program apt-get ;;
+    dpkg-dev | patchelf) ! has_program apt-get ;;
     binutils) has_program strip ;;
     libc6-dev) has_header stdio.h ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;

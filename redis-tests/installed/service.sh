@@ -1,5 +1,5 @@
 #!/bin/bash
-# Tests the package's service. It runs in a virtual machine, whose /package holds the installed .deb.
+# Tests the service. It runs in a virtual machine, whose /package holds the installed .deb or the unpacked tar archive.
 set -euxo pipefail
 trap 'journalctl --no-pager -u "capstan*"; cat /var/log/capstan/capstan.log' ERR
 main_pid() { systemctl show --value --property MainPID capstan; }
@@ -40,11 +40,19 @@ wait_for_reply kept GET key
 [[ $(redis-cli CONFIG GET timeout) == *77 ]]
 
 pid=$(main_pid)
-dpkg --install /package/capstan_*.deb
-[[ $(main_pid) == "$pid" ]]
-dpkg --remove capstan
-grep bye /var/log/capstan/capstan.log
-[[ $(dpkg --purge capstan) == *'/var/lib/capstan is kept'* ]]
-[[ -s /var/lib/capstan/shards/0/data.mdb && ! -e /etc/capstan && ! -e /var/log/capstan ]]
-[[ -d /var/backups/capstan && -z $(find /etc/systemd /etc/default -name 'capstan*') ]]
+if [[ -e /package/install.sh ]]; then
+  /package/install.sh
+  [[ $(main_pid) == "$pid" ]]
+  /package/install.sh --remove
+  grep bye /var/log/capstan/capstan.log
+  [[ -z $(find /usr -name 'capstan*') ]]
+else
+  dpkg --install /package/capstan_*.deb
+  [[ $(main_pid) == "$pid" ]]
+  dpkg --remove capstan
+  grep bye /var/log/capstan/capstan.log
+  [[ $(dpkg --purge capstan) == *'/var/lib/capstan is kept'* ]]
+  [[ ! -e /etc/capstan && ! -e /var/log/capstan && ! -e /etc/default/capstan-admin ]]
+fi
+[[ -s /var/lib/capstan/shards/0/data.mdb && -d /var/backups/capstan && -z $(find /etc/systemd -name 'capstan*') ]]
 echo 'the service works'

@@ -5,7 +5,6 @@ import os
 import pathlib
 import platform
 import re
-import shutil
 
 from testbed.builds import needs_build
 from testbed.harness import Skip, info
@@ -13,8 +12,8 @@ from testbed.machines.debian_roots import in_root, new_root
 from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
-from testbed.project.packages import (PROGRAMS, SCRIPTS, build_clone, check_installation, check_manual, existing_build,
-                                      install_from_clone, make_package, run_three_nodes)
+from testbed.project.packages import (PROGRAMS, build_clone, check_installation, check_manual, check_service,
+                                      existing_build, install_from_clone, make_package, run_three_nodes_in)
 
 
 @quick
@@ -53,7 +52,7 @@ def restarted_by_needrestart(root, units):
 
 def test_debian_package(context):
     with scratch_folder() as folder:
-        package, root = make_package(context, folder), folder / "root"
+        package, root = make_package(context), folder / "root"
         output("dpkg-deb", "--raw-extract", package, root)
         control = dict(re.findall(r"(?m)^(\w+): (.*)", (root / "DEBIAN/control").read_text()))
         assert control["Package"] == "capstan" and "liblmdb" in control["Depends"]
@@ -79,24 +78,7 @@ def test_debian_package(context):
 def test_lintian(context):
     context.require_deep()
     require("lintian")
-    with scratch_folder() as folder:
-        assert output("lintian", "--fail-on=error,warning", make_package(context, folder)) == ""
-
-
-def boot(root, folder):
-    """Runs service.sh under systemd in an emulated machine without a network, and returns its console output."""
-    in_root(root, """
-        apt-get update && apt-get install --yes --no-install-recommends systemd logrotate && apt-get clean
-        apt-get download $(apt-cache depends linux-image-cloud-amd64 | sed -n 's/ *Depends: //p')
-        dpkg-deb --fsys-tarfile linux-image-*.deb | tar -x ./boot
-        echo 127.0.0.1 localhost >/etc/hosts""")
-    shutil.copy(SCRIPTS / "service.sh", root)
-    output("mkfs.ext4", "-d", root, folder / "disk", "3G")
-    options = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 init=/lib/systemd/systemd"
-    return output(
-        "qemu-system-x86_64", "-accel", "tcg", "-m", "1G", "-nographic", "-no-reboot", "-nic", "none",
-        "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
-        "-kernel", next(root.glob("boot/vmlinuz-*")), "-append", options + " systemd.run=/service.sh", timeout=1800)
+    assert output("lintian", "--fail-on=error,warning", make_package(context)) == ""
 
 
 def test_package_in_a_minimal_debian(context):
@@ -107,17 +89,13 @@ def test_package_in_a_minimal_debian(context):
     with scratch_folder() as folder, offline(folder) as prefix:
         root = folder / "root"
         new_root(release["VERSION_CODENAME"], root)
-        make_package(context, root / "package")
+        output("install", "-D", "-t", root / "package", make_package(context))
         in_root(root, "apt-get update && apt-get install --yes --no-install-recommends /package/capstan_*.deb")
         assert in_root(root, "stat -c %U:%a /var/lib/capstan /etc/capstan").split() == ["capstan:750"] * 2
-        enter = 'mount -t proc proc "$0/proc" && exec chroot --userspec=capstan:capstan "$0" "$@"'
-        run_three_nodes(*prefix, "unshare", "--mount", "sh", "-c", enter, root, "bash")
+        run_three_nodes_in(root, prefix)
         in_root(root, "dpkg --purge capstan; userdel capstan; test ! -e /var/lib/capstan")
-        in_root(root, "apt-get install --yes --no-install-recommends /package/capstan_*.deb curl redis-tools")
-        if platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"):
-            return context.note("the systemd unit was not run: that needs QEMU on x86-64")
-        console = boot(root, folder)
-        assert "the service works" in console, console
+        in_root(root, "apt-get install --yes --no-install-recommends /package/capstan_*.deb curl")
+        check_service(context, root, folder)
 
 
 def build_with_defaults(context):

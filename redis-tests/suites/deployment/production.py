@@ -13,8 +13,8 @@ from testbed.harness import wait_for
 from testbed.machines.machines import machines
 from testbed.marks import quick
 from testbed.paths import ROOT
-from testbed.programs import output, require, scratch_folder
-from testbed.project.packages import make_package
+from testbed.programs import output, require
+from testbed.project.packages import make_archive, make_package
 
 PAGES = ("docs/guide/production.md", "docs/reference/runbook.md")
 ADMIN, REDIS = "10.0.0.10", "10.0.0.9"
@@ -93,13 +93,15 @@ class Reader:
 
 
 @contextlib.contextmanager
-def after_installing(context):
+def after_installing(context, make=make_package, heading="Install the package"):
     context.require_capstan()
     require("redis-cli")
-    with machines(ADMIN, REDIS, *(f"10.0.0.{number}" for number in range(1, 5))) as site, scratch_folder() as folder:
-        output("install", "-D", "-t", site.path(ADMIN, "/root/build/package"), make_package(context, folder))
+    with machines(ADMIN, REDIS, *(f"10.0.0.{number}" for number in range(1, 5))) as site:
+        output("install", "-D", "-t", site.path(ADMIN, "/root/build/package"), make(context))
         reader = Reader(site)
-        reader.follow("Install the package")
+        reader.skip_to(heading)
+        reader.follow(heading)
+        reader.skip_to("Start a secure cluster")
         yield reader
 
 
@@ -120,6 +122,30 @@ def test_the_start(context):
         assert reader.run("cat cluster/users.txt") == "app" and reader.run("cat cluster/n3/node.crt") != old
         wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 3))), "the new certificates are in use", 60)
         reader.rotate_the_secret(1, 2, 3)
+
+
+def test_the_tar_archive(context):
+    context.require_deep()
+    with after_installing(context, make_archive, "Other distributions") as reader:
+        assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
+        assert "is complete" in reader.run("systemctl start capstan-backup")
+        modes = reader.run("stat -c %U:%a /etc/capstan /etc/default/capstan-admin /var/backups/capstan")
+        assert modes.split() == ["capstan:750", "root:600", "capstan:750"]
+
+        def at_n1(script):
+            return reader.site.run("10.0.0.1", script)
+
+        unchanged = "cat /etc/capstan/capstan.conf /run/capstan.pid"
+        before = at_n1(unchanged)
+        assert "upgrading.md" in at_n1("capstan-*/install.sh")
+        assert at_n1(unchanged) == before
+        reader.run("capstan-admin status --strict --wait 60")
+        at_n1("capstan-admin safe-to-stop && systemctl restart capstan")
+        reader.run("capstan-admin status --strict --wait 60")
+        at_n1("capstan-*/install.sh --remove; test ! -e /usr/lib/capstan; test -s /etc/capstan/node.key")
+        assert "run this as root" in reader.run("chmod 755 .; ! runuser -u nobody capstan-*/install.sh 2>&1")
+        reader.site.path("10.0.0.1", "/root/capstan.deb").write_bytes(make_package(context).read_bytes())
+        assert "package is installed" in at_n1("dpkg -i --force-confold capstan.deb; ! capstan-*/install.sh 2>&1")
 
 
 def test_sentinel_clients_find_the_master(context):

@@ -1,15 +1,20 @@
 """Builds, packages and installs the project, and checks an installation."""
 
+import atexit
+import functools
 import gzip
 import os
 import pathlib
+import platform
 import re
 import shutil
+import tempfile
 
 from testbed.builds import build_from_head
 from testbed.harness import Skip, free_port
+from testbed.machines.debian_roots import in_root
 from testbed.paths import ROOT
-from testbed.programs import output, require, scratch_folder
+from testbed.programs import DEPLOY, output, require, scratch_folder
 from testbed.project.manual_links import links, resolves
 
 SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
@@ -23,16 +28,67 @@ def existing_build(context):
     return build
 
 
-def make_package(context, folder):
-    require("dpkg-shlibdeps", "file")
-    output("cpack", "--config", existing_build(context) / "CPackConfig.cmake", "-B", folder)
+@functools.cache
+def _package_of(build):
+    folder = pathlib.Path(tempfile.mkdtemp(prefix="redis-tests."))
+    atexit.register(shutil.rmtree, folder)
+    output("cpack", "--config", build / "CPackConfig.cmake", "-B", folder)
     package, = folder.glob("capstan_*.deb")
     return package
+
+
+@functools.cache
+def _archive_of(package):
+    return pathlib.Path(output(DEPLOY / "archive/build.sh", package, package.parent).strip())
+
+
+def make_package(context):
+    """Returns the Debian package of the existing build. The tests of a process share this file."""
+    require("dpkg-shlibdeps", "file")
+    return _package_of(existing_build(context))
+
+
+def make_archive(context):
+    """The same for the tar archive."""
+    require("patchelf")
+    return _archive_of(make_package(context))
+
+
+def unpack_archive(context, folder):
+    """Returns the path of its install.sh."""
+    folder.mkdir(parents=True, exist_ok=True)
+    output("tar", "-xf", make_archive(context), "-C", folder, "--strip-components=1")
+    return folder / "install.sh"
 
 
 def run_three_nodes(*shell):
     ports = [free_port() for _ in range(6)]
     assert "9 of 9 checks passed" in output(*shell, "-s", *ports, input=(SCRIPTS / "three_nodes.sh").read_text())
+
+
+def run_three_nodes_in(root, prefix):
+    """Runs them as the user capstan."""
+    enter = 'mount -t proc proc "$0/proc" && exec chroot --userspec=capstan:capstan "$0" "$@"'
+    run_three_nodes(*prefix, "unshare", "--mount", "sh", "-c", enter, root, "bash")
+
+
+def check_service(context, root, folder):
+    """Runs service.sh under systemd in an emulated machine without a network."""
+    if platform.machine() != "x86_64" or not shutil.which("qemu-system-x86_64"):
+        return context.note("the systemd unit was not run: that needs QEMU on x86-64")
+    in_root(root, """
+        apt-get update && apt-get install --yes --no-install-recommends systemd logrotate redis-tools && apt-get clean
+        apt-get download $(apt-cache depends linux-image-cloud-amd64 | sed -n 's/ *Depends: //p')
+        dpkg-deb --fsys-tarfile linux-image-*.deb | tar -x ./boot
+        echo 127.0.0.1 localhost >/etc/hosts""")
+    shutil.copy(SCRIPTS / "service.sh", root)
+    output("mkfs.ext4", "-d", root, folder / "disk", "3G")
+    options = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet panic=-1 init=/lib/systemd/systemd"
+    console = output(
+        "qemu-system-x86_64", "-accel", "tcg", "-m", "1G", "-nographic", "-no-reboot", "-nic", "none",
+        "-drive", f"file={folder}/disk,format=raw,if=none,id=disk,cache=unsafe", "-device", "nvme,drive=disk,serial=1",
+        "-kernel", next(root.glob("boot/vmlinuz-*")), "-append", options + " systemd.run=/service.sh", timeout=1800)
+    assert "the service works" in console, console
 
 
 def check_manual(prefix):
