@@ -7,6 +7,7 @@ on:
   pull_request:
   schedule:
     - cron: "17 3 * * 1"
+  workflow_call:  # from release.yml, which publishes the artifacts
 
 permissions:
   contents: read
@@ -29,8 +30,10 @@ jobs:
       # The tests create network namespaces and mount file systems.
       options: --privileged --init
     steps:
-      - name: Install git
-        run: apt-get update && apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git
+      - name: Install git, and update the libraries that the tar archive copies
+        run: |
+          apt-get update && apt-get upgrade --yes
+          apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
@@ -45,15 +48,18 @@ jobs:
         run: .ci/run
       - name: Run the unit tests under ASan and UBSan
         run: CAPSTAN_STRICT=yes ./capstan sanitize address
-      - name: Build the package
+      - name: Build the package and the tar archive
         run: ./capstan package
+      - name: Download the sources of the archive's libraries
+        if: github.ref_type == 'tag' && matrix.system == 'debian:12'
+        run: deploy/archive/sources.sh build/package/capstan-*.tar.gz
       - name: Name the package
         id: package
         run: . /etc/os-release && echo "name=capstan-$ID-$VERSION_ID-$(dpkg --print-architecture)" >>"$GITHUB_OUTPUT"
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ steps.package.outputs.name }}
-          path: build/package/*.deb
+          path: build/package/capstan*
           if-no-files-found: error
 
   # The packages that these tests download change without a commit here, so this job also runs weekly.
