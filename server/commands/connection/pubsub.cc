@@ -11,6 +11,7 @@
 #include "server/client/finishing_transaction.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
+#include "server/node/sentinel/redis_sentinels.h"
 #include "server/node/sentinel/subscriber_counts.h"
 #include "server/node/worker/worker.h"
 
@@ -144,6 +145,8 @@ Outcome publish_message(Call& call, bool sharded) {
     call.reply().integer(static_cast<int64_t>(exec->recorded_receivers[position]));
     return Outcome::kDone;
   }
+  if (!sharded && call.args[1] == kSentinelHelloChannel)
+    correct_redis_sentinel(worker_of(session), call.args[2], session.tls);
   const Publication publication{.channel = call.args[1], .message = call.args[2], .sharded = sharded};
   const Published published = session.host.pubsub().publish({&publication, 1}, PubSub::Reach::kCluster);
   if (!published.pending) {
