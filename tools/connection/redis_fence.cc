@@ -19,8 +19,6 @@ int64_t configured_minimum(ServerConnection& server) {
 }  // namespace
 
 void RedisFence::check(ServerConnection& server) {
-  if (server.info("replication")["role"] != "master")
-    throw std::runtime_error("it is a replica, and its primary would still take writes");
   if (server.config("min-replicas-max-lag").value_or("0") == "0")
     throw std::runtime_error("the fence needs a min-replicas-max-lag above 0");
   server.call(set_minimum(configured_minimum(server)));
@@ -76,6 +74,13 @@ void RedisFence::lift(ServerConnection& server) const {
   if (file.empty()) return;
   print_warning("if " + file + " on " + server.socket().address() + " has `" + directive() + "`, change that to " +
                 std::to_string(earlier_minimum_) + ", or a restart brings the fence back");
+}
+
+bool RedisFence::lift_if_found(const ConnectionOptions& options) {
+  ServerConnection server(options);
+  const int64_t minimum = configured_minimum(server);
+  if (minimum >= kFenceReplicas) RedisFence(minimum % kFenceReplicas).lift(server);
+  return minimum >= kFenceReplicas;
 }
 
 std::string RedisFence::lift_advice() const {

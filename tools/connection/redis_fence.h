@@ -1,5 +1,6 @@
 // Makes a Redis refuse the writes of all clients, by asking for more replicas than it can have. Unlike CLIENT PAUSE,
 // this answers an error and never ends by itself. The setting encodes its earlier value, so any process can lift it.
+// On a replica, it takes effect with a promotion.
 //
 // The fence is never saved. CONFIG REWRITE would also copy the command line, included files and temporary settings into
 // the configuration file, and Redis does not start with a module or a user that is defined twice.
@@ -30,6 +31,8 @@ class RedisFence {
   Json call_through(ServerConnection& server, const std::vector<std::string>& command) const;
 
   void lift(ServerConnection& server) const;
+  // Returns whether the server had a fence.
+  static bool lift_if_found(const ConnectionOptions& options);
   // For the operator.
   std::string lift_advice() const;
   // The fence as a line of a configuration file.

@@ -6,6 +6,7 @@
 
 #include "base/ids.h"
 #include "base/number_text.h"
+#include "cluster/net/address.h"
 
 namespace capstan::tools {
 namespace {
@@ -32,6 +33,23 @@ void require_supported_release(const std::map<std::string, std::string>& info, c
   throw std::runtime_error(address + " runs Capstan " + release +
                            ", and this capstan-admin needs 0.8 or later. Use that release's own capstan-admin, or "
                            "upgrade the server");
+}
+
+// The fields of INFO replication that describe replicas other than tools, each as ",ip=…,port=…,".
+std::vector<std::string> replica_lines(const std::map<std::string, std::string>& info) {
+  std::vector<std::string> lines;
+  for (const auto& [name, line] : info) {
+    if (name.starts_with("slave") && line.contains(",offset=") && !line.contains(kToolReplica))
+      lines.push_back(',' + line + ',');
+  }
+  return lines;
+}
+
+std::string replica_field(const std::string& line, const std::string& name) {
+  const size_t at = line.find(',' + name + '=');
+  if (at == std::string::npos) throw std::runtime_error("INFO replication lists a replica without its " + name);
+  const size_t start = at + name.size() + 2;
+  return line.substr(start, line.find(',', start) - start);
 }
 
 }  // namespace
@@ -127,15 +145,19 @@ uint64_t ServerConnection::count_stored_keys() {
 }
 
 std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>& info) {
-  constexpr std::string_view kOffset = ",offset=";
   std::vector<int64_t> offsets;
-  for (const auto& [name, line] : info) {
-    const size_t at = name.starts_with("slave") ? line.find(kOffset) : std::string::npos;
-    if (at == std::string::npos || line.contains(kToolReplica)) continue;
-    const bool is_online = line.contains(",state=online,");
-    offsets.push_back(is_online ? std::stoll(line.substr(at + kOffset.size())) : -1);
-  }
+  for (const std::string& line : replica_lines(info))
+    offsets.push_back(line.contains(",state=online,") ? std::stoll(replica_field(line, "offset")) : -1);
   return offsets;
+}
+
+std::vector<std::string> replica_addresses_in(const std::map<std::string, std::string>& info) {
+  std::vector<std::string> addresses;
+  for (const std::string& line : replica_lines(info)) {
+    const auto port = static_cast<uint16_t>(std::stoi(replica_field(line, "port")));
+    addresses.push_back(cluster::host_and_port(replica_field(line, "ip"), port));
+  }
+  return addresses;
 }
 
 Json to_object(const Json& pairs) {

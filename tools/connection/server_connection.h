@@ -51,6 +51,8 @@ inline constexpr std::string_view kToolReplica = ",port=0,";
 // Returns the offset of each replica in the fields of INFO replication, or -1 while it synchronizes. It leaves out
 // tools.
 std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>& info);
+// Returns the addresses of the same replicas.
+std::vector<std::string> replica_addresses_in(const std::map<std::string, std::string>& info);
 
 // Converts a RESP2 map, in which names and values alternate.
 Json to_object(const Json& pairs);

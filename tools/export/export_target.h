@@ -28,6 +28,7 @@ class ExportTarget {
   // Changes no key.
   explicit ExportTarget(const ConnectionOptions& options);
 
+  const ConnectionOptions& options() const { return options_; }
   ServerConnection& server() { return server_; }
   const TargetFeatures& features() const { return features_; }
   // The fence that an import has raised. The export writes through it.

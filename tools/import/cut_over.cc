@@ -10,7 +10,7 @@ namespace capstan::tools {
 
 // A replica is also idle if it is cut off, and it reports a dead link as up until its repl-timeout has passed. Only the
 // first primary of a chain sends PING, in order with its writes, so a new PING shows that they have arrived.
-void cut_over(SourceFollower& follower, int timeout_s, bool is_fenced) {
+void cut_over(SourceFollower& follower, int timeout_s, bool is_fenced, const std::function<void()>& meanwhile) {
   constexpr int64_t kIdleMs = 500;
   constexpr int64_t kPingPeriodMs = 10'000;  // Redis' default repl-ping-replica-period
   const int64_t start_ms = monotonic_ms();
@@ -19,6 +19,7 @@ void cut_over(SourceFollower& follower, int timeout_s, bool is_fenced) {
     const int64_t asked_ms = monotonic_ms();
     const SourceStatus status = follower.source_status();
     do {
+      meanwhile();
       follower.step();
     } while (!follower.has_applied(status.offset));
     // Sentinel tells the old primary of a failover only after the clients have moved.

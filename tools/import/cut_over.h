@@ -6,7 +6,7 @@
 namespace capstan::tools {
 
 // Returns once the source is fenced or idle, and the target has all its writes. Throws if the source may lack writes of
-// its primary, or may no longer be the primary.
-void cut_over(SourceFollower& follower, int timeout_s, bool is_fenced);
+// its primary, or may no longer be the primary. `meanwhile` runs while it waits, and may throw.
+void cut_over(SourceFollower& follower, int timeout_s, bool is_fenced, const std::function<void()>& meanwhile);
 
 }  // namespace capstan::tools

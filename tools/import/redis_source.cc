@@ -32,13 +32,23 @@ std::string psync_advice(std::string_view reply) {
 
 }  // namespace
 
+void require_data_server(const ConnectionOptions& source) {
+  if (!ServerConnection(source).info("default").contains("sentinel_masters")) return;
+  throw std::runtime_error(source.address() + " is a sentinel; add --sentinel with the master's name");
+}
+
 // Every Sentinel subscribes to this channel. If the user may not count its subscribers, any channel could be that one.
-void warn_of_sentinel(ServerConnection& source) {
+std::optional<bool> is_monitored_by_sentinel(ServerConnection& source) {
   std::map<std::string, std::string> info = source.info("default");
-  if (info["role"] != "master" || parse_integer(info["pubsub_channels"]).value_or(0) == 0) return;
+  if (info["role"] != "master" || parse_integer(info["pubsub_channels"]).value_or(0) == 0) return false;
   const std::optional<Json> subscribers = source.try_call({"PUBSUB", "NUMSUB", "__sentinel__:hello"});
-  if (subscribers && subscribers->at(1) == 0) return;
-  print_warning(std::string(subscribers ? "Sentinel monitors the source, so" : "if Sentinel monitors the source,") +
+  return subscribers ? std::optional(subscribers->at(1) != 0) : std::nullopt;
+}
+
+void warn_of_sentinel(ServerConnection& source) {
+  const std::optional<bool> is_monitored = is_monitored_by_sentinel(source);
+  if (is_monitored == false) return;
+  print_warning(std::string(is_monitored ? "Sentinel monitors the source, so" : "if Sentinel monitors the source,") +
                 " it may keep this import as a dead replica with port 0. After the import, run SENTINEL RESET <name> "
                 "on one Sentinel after the other, 30 seconds apart");
 }

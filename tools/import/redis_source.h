@@ -31,6 +31,10 @@ struct SourceStatus {
   bool has_lost_replicas = false;  // since an earlier status
 };
 
+// Throws if the server is a sentinel.
+void require_data_server(const ConnectionOptions& source);
+// Returns nullopt if the user may not find out.
+std::optional<bool> is_monitored_by_sentinel(ServerConnection& source);
 // Sentinel remembers every replica that it has seen, and the import is one. Prints the remedy if that may apply.
 void warn_of_sentinel(ServerConnection& source);
 

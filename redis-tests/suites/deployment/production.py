@@ -71,13 +71,13 @@ class Reader:
         del self.blocks[:[title for title, _ in self.blocks].index(heading)]
 
     def with_second_terminal(self, block):
-        """Runs the next block meanwhile, and then presses Ctrl-C."""
+        """Runs the next two blocks meanwhile, which compare and cut over."""
         log = self.site.path(ADMIN, "/var/log/terminal")
         with log.open("w") as file:
-            command = self.site.command(ADMIN, "echo $$ >/run/terminal; exec env " + block)
+            command = self.site.command(ADMIN, block)
             tool = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
         wait_for(lambda: "Following" in log.read_text() or tool.poll() is not None, "the tool follows", 120)
-        text = self.run(self.blocks.pop(0)[1] + "kill -INT $(cat /run/terminal)")
+        text = self.run(self.blocks.pop(0)[1] + self.blocks.pop(0)[1])
         assert tool.wait(120) == 0
         return text + log.read_text()
 

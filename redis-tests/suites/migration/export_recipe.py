@@ -41,25 +41,26 @@ def test_there_and_back(context):
     redis, queue = context.reference_server(SOURCE), Queue()
     recipe = MANUAL.read_text().split("## Cut over")[1].split("**To stay with Capstan")[0]
     lines = re.findall(r"(?m)^ *capstan-admin (.*)", recipe.replace("127.0.0.1:6379", address(redis)))
-    there, check, back = map(str.split, lines)
+    there, check, cut_over, _, back, cut_back = map(str.split, lines)  # from_sentinel.py runs the fourth
     assert there[0] == "import" and back[:3] == ["export", "--to", address(redis)]
     admin = [os.path.join(os.path.dirname(context.program), "capstan-admin")]
     admin += ["-h", capstan.host, "-p", str(capstan.port)]
 
-    def move(server, tool):
+    def move(server, tool, ending):
         with tool, Load().repeat(queue.step, server, pause_s=0.02) as load:
             tool.wait_following()
             load.wait_for_growth(lambda: [queue.submitted], 40, "jobs")
             load.stop()
-            compared = subprocess.run(admin + check, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
-            assert compared.returncode == 0, compared
-            tool.cut_over()
+            for command in check, ending:
+                done = subprocess.run(admin + command, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
+                assert done.returncode == 0, done
+            assert tool.report()["ok"]
 
     run_all(redis, ["XGROUP CREATE jobs workers 0 MKSTREAM".split()])
     queue.step(redis)
-    move(redis, Importer(context, capstan, *there[1:]))
+    move(redis, Importer(context, capstan, *there[1:]), cut_over)
     queue.step(capstan)
-    move(capstan, Exporter(context, capstan, redis, *back[3:]))
+    move(capstan, Exporter(context, capstan, redis, *back[3:]), cut_back)
     assert 0 < redis.call("TTL", "lease").value <= 600
     while queue.step(redis, submits=0):
         pass

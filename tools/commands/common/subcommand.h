@@ -32,10 +32,6 @@ inline constexpr const char* kForceHelp =
     "With --finish: keep incomplete data. Otherwise: overwrite what clients have written since a cut-over";
 
 // For the import and the export.
-inline const char* following_message(bool fences) {
-  return fences ? "Following the source. To fence it and cut over, press Ctrl-C.\n"
-                : "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
-}
 inline constexpr const char* kUnfencedNote =
     "The source still takes writes, and the target will not get them. --fence prevents that.\n";
 

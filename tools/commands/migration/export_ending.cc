@@ -5,6 +5,21 @@
 #include "tools/export/target_status.h"
 
 namespace capstan::tools {
+namespace {
+
+// After import --sentinel the replicas have the fence too, and a promoted one would refuse all writes.
+void lift_fences(ExportTarget& target, Report& report) {
+  target.fence()->lift(target.server());
+  report.text += "The target's fence is lifted.\n";
+  for (const std::string& replica : replica_addresses_in(target.server().info("replication"))) try {
+      RedisFence::lift_if_found(target.options().at(replica));
+    } catch (const std::runtime_error& error) {
+      add_warning(report, "if the replica " + replica + " has a fence, run " + target.fence()->lift_advice() +
+                              " there (" + error.what() + ")");
+    }
+}
+
+}  // namespace
 
 Report confirm_target(ExportTarget& target, const ExportPosition& position,
                       const std::optional<std::string>& write_count, int timeout_s) {
@@ -12,10 +27,7 @@ Report confirm_target(ExportTarget& target, const ExportPosition& position,
   await_replicas(target.server(), position.replicas, timeout_s);
   if (write_count && target.write_count() != *write_count)
     throw std::runtime_error("the target has restarted or was written during the cut-over; run compare");
-  if (target.fence()) {
-    target.fence()->lift(target.server());
-    report.text += "The target's fence is lifted.\n";
-  }
+  if (target.fence()) lift_fences(target, report);
   const Durability durability = make_durable(target.server(), [] {
     std::cerr << "The target has all data, and clients may use it. Waiting for its snapshot.\n";
   });

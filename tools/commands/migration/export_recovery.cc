@@ -3,6 +3,7 @@
 #include "tools/backup/catalog.h"
 #include "tools/commands/migration/export_ending.h"
 #include "tools/commands/migration/export_source.h"
+#include "tools/commands/migration/tool_control.h"
 #include "tools/export/export_reader.h"
 #include "tools/export/target_status.h"
 
@@ -45,19 +46,24 @@ Report finish_live_export(const GlobalOptions& options, const LiveExportOptions&
     source.cancel_subscription(position.subscriber);
     if (target.disturbance() == Disturbance::kNone) source.note_cut_over(position.subscriber, write_count);
   } catch (const std::runtime_error& error) {
-    report.text += "The source keeps its changes until export --stop: " + printable(error.what()) + ".\n";
+    report.text += "The source keeps its changes until export --abort: " + printable(error.what()) + ".\n";
   }
   return report;
 }
 
-Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {
+Report abort_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {
+  const bool has_ended = request_abort(arguments.tool_name(options)).has_value();
   ExportSource source(options.server, arguments.source);
   const std::string name = export_name(arguments.target);
   const std::string address = arguments.target.address();
   const backup::FeedDetails details = source.client.details(0);
   source.cancel_subscription(name);
-  Report report{true, Json::object(), "The source keeps no changes for " + printable(address) + ".\n"};
-  if (std::ranges::contains(details.subscribers, name)) return report;
+  Report report{true,
+                {{"ended", has_ended}},
+                has_ended ? "The export has ended without a cut-over.\n" : "No such export runs on this machine.\n"};
+  report.text += "The source keeps no changes for " + printable(address) + ".\n";
+  if (source.is_fenced()) report.text += std::string("The source refuses writes; ") + kLiftSourceFence + ".\n";
+  if (has_ended || std::ranges::contains(details.subscribers, name)) return report;
   std::vector<std::string> others;
   for (const std::string& other : details.subscribers) {
     if (other.starts_with(backup::kExportSubscriberPrefix))

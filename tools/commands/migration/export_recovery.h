@@ -1,4 +1,4 @@
-// The commands around a live export that copy nothing: export --finish, export --stop, and import --fallback.
+// The commands around a live export that copy nothing: export --finish, export --abort, and import --fallback.
 #pragma once
 
 #include "tools/commands/migration/live_export.h"
@@ -7,8 +7,8 @@ namespace capstan::tools {
 
 // Makes the target usable as it is. It does not need the source.
 Report finish_live_export(const GlobalOptions& options, const LiveExportOptions& arguments);
-// Ends the subscription. It does not need the target.
-Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& arguments);
+// Ends the export that follows on this machine, and the subscription. It does not need the target.
+Report abort_live_export(const GlobalOptions& options, const LiveExportOptions& arguments);
 
 // Throws if prepare_fallback() would fail.
 void check_fallback(const ConnectionOptions& cluster, const ConnectionOptions& redis);

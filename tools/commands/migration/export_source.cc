@@ -61,12 +61,10 @@ void ExportSource::cancel_subscription(const std::string& name) { backup::Subscr
 void ExportSource::require_unused(const std::string& name, const std::string& run_id, const std::string& write_count,
                                   bool follows) {
   const backup::FeedDetails details = client.details(0);
-  const backup::TargetState state = client.status(0).target;
-  const bool is_fenced = state.role == backup::TargetState::Role::kStandby && !has_link(state);
   bool has_note = false;
   for (const auto& [noted_name, text] : details.cut_over_notes) {
     if (!noted_name.starts_with(backup::kExportSubscriberPrefix)) continue;
-    if (text == write_count && !is_fenced) return;
+    if (text == write_count && !is_fenced()) return;
     const bool has_ended = !std::ranges::contains(details.subscribers, noted_name);
     has_note |= noted_name == name || text.starts_with(run_id + ' ') || (follows && has_ended);
   }
@@ -102,6 +100,11 @@ void ExportSource::fence() {
   client.with_current_table([this] {
     for (const backup::Frame& frame : client.read_present()) fence_indexes_[frame.shard] = frame.next.clock.agreed();
   });
+}
+
+bool ExportSource::is_fenced() {
+  const backup::TargetState state = client.status(0).target;
+  return state.role == backup::TargetState::Role::kStandby && !has_link(state);
 }
 
 void ExportSource::require_fence() {

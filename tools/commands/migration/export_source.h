@@ -5,6 +5,8 @@
 
 namespace capstan::tools {
 
+inline constexpr const char* kLiftSourceFence = "CAPSTAN PROMOTE lifts its fence";
+
 // The name of an export's subscription, and of its note.
 std::string export_name(const ConnectionOptions& target);
 
@@ -40,6 +42,8 @@ class ExportSource : public FeedEndpoint {
   // Throws if fence() would fail, or would break a standby link.
   void check_fence();
   void fence();
+  // Whether any process has raised it.
+  bool is_fenced();
   // By shard: the Raft index from which on replicas refuse writes. Empty until fence().
   const std::map<ShardId, uint64_t>& fence_indexes() const { return fence_indexes_; }
   // Throws if somebody has lifted the fence.

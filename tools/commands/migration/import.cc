@@ -10,7 +10,10 @@
 #include "tools/backup/interrupt.h"
 #include "tools/commands/common/subcommand.h"
 #include "tools/commands/migration/export_recovery.h"
+#include "tools/commands/migration/import_abort.h"
 #include "tools/commands/migration/import_finish.h"
+#include "tools/commands/migration/tool_control.h"
+#include "tools/import/client_move.h"
 #include "tools/import/code_check.h"
 #include "tools/import/cut_over.h"
 #include "tools/import/rdb_file.h"
@@ -24,24 +27,6 @@ namespace {
 
 using rdb::ImportState;
 
-struct ImportArguments {
-  std::string file;
-  std::string source_address;
-  ConnectionOptions source;
-  TlsArguments source_tls;
-  bool follow = false;
-  bool fallback = false;
-  bool fence = false;
-  bool replace = false;
-  bool merge = false;
-  bool skip_unsupported = false;
-  bool dry_run = false;
-  bool online = false;
-  bool allow_eviction = false;
-  bool finish = false;
-  bool force = false;
-};
-
 // The same for every attempt at an import, so that attempts leave at most one file.
 std::string download_path(const std::string& source, const std::string& target) {
   const std::string name = "capstan-import-" + std::to_string(hash64(source + " " + target)) + ".rdb";
@@ -50,11 +35,16 @@ std::string download_path(const std::string& source, const std::string& target) 
 
 class Import {
  public:
-  Import(const GlobalOptions& options, const ImportArguments& arguments)
-      : options_(options), arguments_(arguments), target_(options.server), memory_(target_, arguments.allow_eviction) {
+  Import(const GlobalOptions& options, const ImportArguments& arguments, ToolControl& control)
+      : options_(options),
+        arguments_(arguments),
+        control_(control),
+        target_(options.server),
+        memory_(target_, arguments.allow_eviction),
+        group_(arguments.find_group(options)) {
     const bool live = !arguments.source_address.empty();
     mark_.source =
-        live ? arguments.source_address : std::filesystem::absolute(arguments.file).lexically_normal().string();
+        live ? arguments.source_name() : std::filesystem::absolute(arguments.file).lexically_normal().string();
     mark_.online = arguments.online;
     if (live) mark_.snapshot = download_path(mark_.source, options.server.address());
     if (arguments.merge) hold_ = ExpiryHold(mark_.source);
@@ -63,9 +53,11 @@ class Import {
   Report run() {
     require_empty_target();
     require_unused_target();
+    if (!arguments_.source_address.empty()) require_data_server(source_options());
     require_unfenced_source();
     if (arguments_.fallback) check_fallback(options_.server, source_options());
-    if (arguments_.fence) SourceFence::check(source_options());
+    if (arguments_.fence) SourceFence::check(source_options(), group_);
+    if (arguments_.move_clients) const ClientMove rehearsal(*group_, options_.server);
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
     if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
       return report(false, "Nothing was imported. Use --skip-unsupported to import the rest.\n");
@@ -77,6 +69,7 @@ class Import {
       load(file, arguments_.replace);
       while (arguments_.follow && !follow()) reload();
       source_.reset();
+      if (group_ && !fence_) group_->require_no_failover();  // the fence has checked that, and makes it harmless
       if (follower_) follower_->restore_ttls();
       target_.reconnect();  // the server may have closed a connection that was idle during the load
       evicts_ = memory_.check_result();
@@ -90,8 +83,9 @@ class Import {
     } catch (const std::runtime_error& error) {
       return failure(error);
     }
+    const std::string stranded = move_clients();
     remove_download();
-    return success();
+    return success(stranded);
   }
 
  private:
@@ -144,21 +138,19 @@ class Import {
     return file;
   }
 
-  ConnectionOptions source_options() const {
-    ConnectionOptions source = arguments_.source.at(arguments_.source_address);
-    source.timeout_s = options_.server.timeout_s;
-    source.tls = arguments_.source_tls.load();
-    return source;
-  }
+  ConnectionOptions source_options() const { return arguments_.source_options(options_, group_); }
 
   RdbFile download() {
     const ConnectionOptions source = source_options();
     ServerConnection questions(source);
     const auto keys = static_cast<double>(questions.count_stored_keys());
-    if (!follower_) warn_of_sentinel(questions);
+    if (!follower_ && !arguments_.move_clients) warn_of_sentinel(questions);
     RdbFile file = RdbFile::temporary(mark_.snapshot);
     ProgressBar bar(!options_.json);
-    const auto progress = [&] { bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading"); };
+    const auto progress = [&] {
+      control_.throw_if_aborted();
+      bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading");
+    };
     progress();
     source_.emplace(source);
     if (arguments_.follow) source_->status();  // counts its replicas
@@ -184,7 +176,7 @@ class Import {
       throw std::runtime_error(
           "the target's user needs MULTI, so that the import can check its permissions before it overwrites keys");
     for (const UnfinishedImport& earlier : target_.unfinished()) {
-      if (earlier.source == arguments_.source_address) check_same_source(earlier);
+      if (!arguments_.source_address.empty() && earlier.source == mark_.source) check_same_source(earlier);
     }
     require_memory();
     require_empty_target();  // clients may have written meanwhile
@@ -244,6 +236,7 @@ class Import {
     WritePipeline& pipeline = target_.pipeline();
     ProgressBar bar(!options_.json);
     const auto progress = [&](double fraction) {
+      control_.throw_if_aborted();
       bar.show(fraction, "loading");
       if (source_) source_->keep_alive();
     };
@@ -282,27 +275,53 @@ class Import {
   // False: it needs a new snapshot.
   bool follow() try {
     constexpr int64_t kReportIntervalMs = 1000;
-    if (!backup::cut_over_requested) backup::catch_cut_over_signal();
-    std::cerr << following_message(arguments_.fence);
+    control_.allow_cut_over(arguments_.fence);
     ProgressBar bar(!options_.json);
-    for (int64_t next_report_ms = 0; !backup::cut_over_requested; follower_->step()) {
+    for (int64_t next_report_ms = 0; !backup::cut_over_requested || !prepare_cut_over(); follower_->step()) {
+      control_.throw_if_aborted();
       if (monotonic_ms() < next_report_ms) continue;
+      if (group_) group_->watch();
       memory_.check_growth();
       bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
       next_report_ms = monotonic_ms() + kReportIntervalMs;
     }
-    if (arguments_.fence && !fence_) {
-      std::cerr << "Restoring the TTLs. The source still takes writes.\n";
-      follower_->restore_ttls_early();
-      follower_->ask_source([this] { fence_.emplace(source_options()); });
-    }
+    if (arguments_.fence && !fence_) raise_fence();
     bar.show(1, fence_ ? "cutting over" : "cutting over once the source is idle");
-    cut_over(*follower_, options_.server.timeout_s, fence_.has_value());
+    cut_over(*follower_, options_.server.timeout_s, fence_.has_value(), [this] { control_.throw_if_aborted(); });
+    control_.forbid_abort();
     return true;
   } catch (const SnapshotNeeded& reason) {
     follower_->settle();
     std::cerr << "Fetching a new snapshot, because " << printable(reason.what()) << ".\n";
     return false;
+  }
+
+  // A sentinel or replica that is down must not cost the operator the whole copy.
+  bool prepare_cut_over() try {
+    if (!group_ || !arguments_.fence || fence_) return true;
+    SourceFence::check(source_options(), group_);
+    source_->status();  // its INFO tells the import's own connection from an application's
+    if (arguments_.move_clients) move_.emplace(*group_, options_.server);
+    return true;
+  } catch (const std::runtime_error& error) {
+    control_.refuse_cut_over(error.what());
+    return false;
+  }
+
+  void raise_fence() {
+    std::cerr << "Restoring the TTLs. The source still takes writes.\n";
+    follower_->restore_ttls_early();
+    control_.forbid_abort();
+    follower_->ask_source([this] { fence_.emplace(source_options(), group_); });
+  }
+
+  // Returns the error, or an empty string.
+  std::string move_clients() try {
+    if (move_) move_->run();
+    return "";
+  } catch (const std::runtime_error& error) {
+    return std::string("the import is complete and the target takes writes, but clients may not have moved: ") +
+           error.what() + ". Point the sentinels at the target by hand";
   }
 
   std::string lag_text() {
@@ -363,21 +382,22 @@ class Import {
     return failed;
   }
 
-  Report success() {
+  Report success(std::string error) {
     std::string text =
         "Imported " + std::to_string(counts_.keys) + " keys; " + std::to_string(counts_.expired) + " had expired.\n";
     const uint64_t commands = follower_ ? follower_->commands() : 0;
     if (follower_) text += "Cut over after " + std::to_string(commands) + " further commands.\n";
     if (follower_) text += fence_ ? fence_->describe() + ".\n" : kUnfencedNote;
+    const bool has_moved = move_ && error.empty();
+    if (has_moved) text += "The sentinels name the target as the master, and the old connections are closed.\n";
     if (arguments_.fallback && !has_fallback_)
       print_warning("CLIENT PAUSE keeps the import from recording the fallback in the source; --fence avoids that");
     if (arguments_.fallback) {
-      text += "To keep the source current, run export --to " + printable(mark_.source) +
+      text += "To keep the source current, run export --to " + printable(source_options().address()) +
               (has_fallback_ ? " --follow now.\n" : " --follow --replace after the pause.\n");
     }
     if (evicts_) text += "The keys exceed the target's maxmemory, so it evicts some of them.\n";
     Json others = Json::array();
-    std::string error;
     for (const UnfinishedImport& other : target_.unfinished()) {
       others.push_back(other.describe());
       text += "Note: " + printable(other.describe()) + ".\n";
@@ -389,6 +409,7 @@ class Import {
     done.fields.update(
         {{"imported", counts_.keys}, {"expired", counts_.expired}, {"commands", commands}, {"unfinished", others}});
     done.fields.update({{"evicts", evicts_}, {"fenced", fence_.has_value()}, {"fallback", has_fallback_}});
+    done.fields["moved"] = has_moved;
     if (!error.empty()) {
       std::cerr << "capstan-admin: " << printable(error) << '\n';
       done.fields["error"] = error;
@@ -410,8 +431,10 @@ class Import {
 
   const GlobalOptions& options_;
   const ImportArguments& arguments_;
+  ToolControl& control_;
   ImportTarget target_;
   TargetMemory memory_;
+  std::optional<SentinelGroup> group_;
   UnfinishedImport mark_;
   RdbSurvey survey_;
   LoadCounts counts_;
@@ -419,6 +442,7 @@ class Import {
   std::optional<RedisSource> source_;
   std::optional<SourceFollower> follower_;
   std::optional<SourceFence> fence_;
+  std::optional<ClientMove> move_;
   bool has_fallback_ = false;
   bool loaded_ = false;  // the follower has begun, or the whole snapshot has turned out too large
   bool evicts_ = false;
@@ -428,42 +452,13 @@ class Import {
 
 Action define_import(CLI::App& command) {
   const auto arguments = std::make_shared<ImportArguments>();
-  CLI::Option* const file = command.add_option("file", arguments->file, "An RDB file");
-  CLI::Option* const from = command.add_option("--from", arguments->source_address, "HOST:PORT of a live Redis");
-  from->check(check_host_and_port)->excludes(file);
-  CLI::Option* const finish =
-      command.add_flag("--finish", arguments->finish, "Keep what an interrupted import has left, and restore its TTLs");
-  command.add_flag("--force", arguments->force, kForceHelp);
-  command.callback([arguments, file, from, finish] {
-    if (file->empty() && from->empty() && finish->empty()) throw CLI::RequiredError("A file, --from or --finish");
-    if (arguments->force && finish->empty() && (from->empty() || !(arguments->replace || arguments->merge)))
-      throw CLI::RequiresError("--force", "--finish, or --from with --replace or --merge");
-  });
-  command.add_option("--from-user", arguments->source.user, "Its user name")->needs(from);
-  command.add_option("--from-pass", arguments->source.password, "Its password")->envname("REDIS_SOURCE_AUTH");
-  arguments->source_tls.define(command, "--from-");
-  command.get_option("--from-tls")->needs(from);
-  CLI::Option* const follow =
-      command.add_flag("--follow", arguments->follow, "Apply its writes until Ctrl-C")->needs(from);
-  CLI::Option* const replace =
-      command.add_flag("--replace", arguments->replace, "Delete the target's keys and functions first");
-  CLI::Option* const merge =
-      command.add_flag("--merge", arguments->merge, "Overwrite keys of the same name, and keep others")
-          ->excludes(replace);
-  command.add_flag("--fallback", arguments->fallback, "Let export --follow continue from the cut-over, without a copy")
-      ->needs(follow)
-      ->excludes(merge);
-  command.add_flag("--fence", arguments->fence, "Make the source refuse writes at the cut-over")->needs(follow);
-  command.add_flag("--online", arguments->online, "Serve the target's clients while merging")->needs(merge);
-  command.add_flag(kAllowEvictionFlag, arguments->allow_eviction, kAllowEvictionHelp);
-  CLI::Option* const skip =
-      command.add_flag("--skip-unsupported", arguments->skip_unsupported, "Leave out what Capstan cannot hold");
-  CLI::Option* const dry_run =
-      command.add_flag("--dry-run", arguments->dry_run, "Only run the checks")->excludes(follow);
-  finish->excludes(file, from, replace, merge, skip, dry_run);
+  arguments->define(command);
   return [arguments](const GlobalOptions& options) {
-    return arguments->finish ? finish_imports(options, arguments->force, arguments->allow_eviction)
-                             : Import(options, *arguments).run();
+    if (arguments->finish) return finish_imports(options, arguments->force, arguments->allow_eviction);
+    if (arguments->abort) return abort_import(options, *arguments);
+    if (arguments->cut_over) return request_cut_over(arguments->tool_name(options));
+    return ToolControl::run(arguments->tool_name(options), arguments->follow,
+                            [&](ToolControl& control) { return Import(options, *arguments, control).run(); });
   };
 }
 

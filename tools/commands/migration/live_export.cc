@@ -8,6 +8,7 @@
 #include "tools/backup/interrupt.h"
 #include "tools/commands/migration/export_ending.h"
 #include "tools/commands/migration/export_guard.h"
+#include "tools/commands/migration/tool_control.h"
 #include "tools/commands/migration/weak_writes.h"
 #include "tools/export/batch_translation.h"
 #include "tools/export/export_reader.h"
@@ -19,8 +20,6 @@ namespace {
 
 using ExportPhase = ExportPosition::Phase;
 
-constexpr const char* kLiftSourceFence = "CAPSTAN PROMOTE lifts its fence";
-
 // Whether a new connection may succeed.
 bool is_transient_at_target(const ReplyError& error) {
   return error.is_transient() || error.is(ErrorKind::kReadOnly, ErrorKind::kDiskFull, ErrorKind::kNoScript,
@@ -29,9 +28,10 @@ bool is_transient_at_target(const ReplyError& error) {
 
 class LiveExport {
  public:
-  LiveExport(const GlobalOptions& options, const LiveExportOptions& arguments)
+  LiveExport(const GlobalOptions& options, const LiveExportOptions& arguments, ToolControl& control)
       : options_(options),
         arguments_(arguments),
+        control_(control),
         source_(options.server, arguments.source),
         target_(std::in_place, arguments.target) {}
 
@@ -116,6 +116,7 @@ class LiveExport {
     scan_source(source_.client, arguments_.read, [&](const ChangeBatch& batch, ExportPosition position) {
       translate_batch(batch, *target_, siblings_, position, unsupported_);
       size.add(batch);
+      control_.throw_if_aborted();
       if (is_second_over()) {
         bar.show(0, "checking the keys");
         check_target();  // also keeps the connection open
@@ -236,6 +237,7 @@ class LiveExport {
         follow();
         check_cut_over();
       }
+      control_.forbid_abort();
       position_.phase = ExportPhase::kFinishing;
       target_->restore(position_, false);
       final_count_ = target_->count_after_end();
@@ -260,6 +262,7 @@ class LiveExport {
 
   // Only an export that follows waits without a limit.
   void wait(const char* side, const std::string& error, bool first) {
+    control_.throw_if_aborted();
     wait_forever(side)(error, first);
     if (!has_timed_out(first)) return;
     throw std::runtime_error(std::string("the ") + side + " is unavailable: " + error +
@@ -298,6 +301,7 @@ class LiveExport {
     ExportReader reader(source_.client, arguments_.read, position_, changed_ ? &*changed_ : nullptr);
     ProgressBar bar(!options_.json);
     for (ChangeBatch batch;;) {
+      control_.throw_if_aborted();
       const bool ends = should_end();
       // Bulk writes may overlap without end. The fence waits for those that have committed.
       if (ends && arguments_.fence && source_.fence_indexes().empty() && position_.is_following()) fence_source();
@@ -332,12 +336,12 @@ class LiveExport {
     if (position_.phase != ExportPhase::kFollowing) return;
     changed_.reset();
     if (!arguments_.follow || std::exchange(is_following_, true)) return;
-    backup::catch_cut_over_signal();
-    std::cerr << following_message(arguments_.fence);
+    control_.allow_cut_over(arguments_.fence);
   }
 
   void fence_source() {
     source_.require_no_import();
+    control_.forbid_abort();
     is_fenced_ = true;
     source_.fence();
     log_feed_event(std::string("the source now refuses writes; ") + kLiftSourceFence);
@@ -450,6 +454,7 @@ class LiveExport {
 
   const GlobalOptions& options_;
   const LiveExportOptions& arguments_;
+  ToolControl& control_;
   const std::string name_ = export_name(arguments_.target);
   ExportSource source_;
   const ExportGuard guard_{arguments_, source_};
@@ -483,7 +488,8 @@ class LiveExport {
 }  // namespace
 
 Report run_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {
-  return LiveExport(options, arguments).run();
+  return ToolControl::run(arguments.tool_name(options), arguments.follow,
+                          [&](ToolControl& control) { return LiveExport(options, arguments, control).run(); });
 }
 
 }  // namespace capstan::tools

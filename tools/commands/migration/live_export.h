@@ -3,6 +3,7 @@
 #pragma once
 
 #include "tools/commands/common/feed_endpoint.h"
+#include "tools/commands/migration/control_socket.h"
 
 namespace capstan::tools {
 
@@ -16,6 +17,8 @@ struct LiveExportOptions {
   bool force = false;
   bool skip_unsupported = false;
   bool dry_run = false;
+
+  ToolName tool_name(const GlobalOptions& options) const { return {"export", options.server, target.address()}; }
 };
 
 Report run_live_export(const GlobalOptions& options, const LiveExportOptions& arguments);
