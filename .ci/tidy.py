@@ -297,6 +297,13 @@ def python_sleeps(node, inside_helper):
         yield from python_sleeps(child, helper)
 
 
+def programs_run_with_the_systems_libgcc(tree):
+    """The formatting of floats in these headers needs a newer libgcc than Debian 12 has."""
+    for path in tree.named(".cc") + tree.named(".h"):
+        for match in re.finditer(r"^#include <(format|print)>|\bstd::format\(", tree.files[path], re.MULTILINE):
+            yield f"{path}:{cpp.line_of(tree.files[path], match.start())}: use absl::StrFormat instead of std::format"
+
+
 def the_readme_tells_the_truth(tree):
     readme = tree.files.get("README.md")
     if readme is None:
@@ -326,7 +333,8 @@ def image_tags_name_the_version(tree):
 RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers, folders_use_the_libraries_they_may,
          pure_folders_see_no_outside_world, production_code_includes_no_test_code, no_include_cycles,
          headers_are_guarded, file_sizes, function_sizes, tests_are_listed, sources_are_listed,
-         tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth, image_tags_name_the_version]
+         tests_hold_their_own_suite, tests_do_not_sleep, programs_run_with_the_systems_libgcc,
+         the_readme_tells_the_truth, image_tags_name_the_version]
 
 
 # ---- what needs other programs -------------------------------------------------------------------------------------

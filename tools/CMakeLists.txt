@@ -14,7 +14,7 @@ target_compile_options(capstan-tools PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-tools PRIVATE -O0)
 endif()
-target_link_libraries(capstan-tools PUBLIC capstan-formats capstan-cluster absl::flat_hash_set
+target_link_libraries(capstan-tools PUBLIC capstan-formats capstan-cluster absl::flat_hash_set absl::str_format
     nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::PUGIXML
     ${RE2_LIBRARY} PkgConfig::ZLIB PkgConfig::ZSTD absl::strings absl::time)
 
@@ -22,7 +22,7 @@ target_link_libraries(capstan-tools PUBLIC capstan-formats capstan-cluster absl:
 add_executable(capstan-admin)
 capstan_batch(capstan-admin commands commands/backup commands/cluster commands/common commands/migration)
 target_compile_options(capstan-admin PRIVATE -O0)
-target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11 absl::str_format)
+target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 
 capstan_tests(tools
     BATCH backup/catalog_test.cc backup/flush_tracker_test.cc backup/restored_size_test.cc backup/feed_cut_test.cc

@@ -1,6 +1,7 @@
 #include "tools/import/client_move.h"
 
-#include <format>
+#include <absl/strings/str_format.h>
+
 #include <thread>
 
 #include "base/clock.h"
@@ -116,8 +117,8 @@ void ClientMove::run() {
 // +switch-master, which some libraries wait for. RESET makes it forget the hello's sender, and the old servers, which
 // it would turn into replicas of the target.
 void ClientMove::switch_master(const ConnectionOptions& sentinel, int64_t epoch) const {
-  const std::string hello = std::format("127.0.0.1,{0},{1:040},{2},{3},{4},{5},{2}", sentinel.port, 0, epoch,
-                                        group_.name(), leader_.host, leader_.port);
+  const std::string hello = absl::StrFormat("127.0.0.1,%d,%040d,%d,%s,%s,%d,%d", sentinel.port, 0, epoch, group_.name(),
+                                            leader_.host, leader_.port, epoch);
   ServerConnection(sentinel).call_together({user_->login_command(group_.name()),
                                             {"PUBLISH", kHelloChannel, hello},
                                             {"SENTINEL", "RESET", literal_pattern(group_.name())}});

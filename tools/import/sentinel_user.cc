@@ -1,6 +1,7 @@
 #include "tools/import/sentinel_user.h"
 
-#include <format>
+#include <absl/strings/str_format.h>
+
 #include <random>
 
 #include "tools/connection/printable.h"
@@ -10,7 +11,7 @@ namespace {
 
 std::string new_sentinel_password() {
   std::random_device random;
-  return std::format("{:08x}{:08x}{:08x}{:08x}", random(), random(), random(), random());
+  return absl::StrFormat("%08x%08x%08x%08x", random(), random(), random(), random());
 }
 
 }  // namespace

@@ -1,12 +1,12 @@
 #include "tools/commands/migration/control_socket.h"
 
+#include <absl/strings/str_format.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <format>
 #include <fstream>
 #include <random>
 #include <set>
@@ -18,7 +18,7 @@ namespace capstan::tools {
 namespace {
 
 // A name is capstan-admin/KIND/NODE/PEER/RANDOM. It has only 107 bytes, so the addresses are hashed.
-std::string name_part(const std::string& address) { return std::format("{:016x}/", hash64(address)); }
+std::string name_part(const std::string& address) { return absl::StrFormat("%016x/", hash64(address)); }
 
 std::string name_prefix(const ToolName& tool) { return "capstan-admin/" + tool.kind + "/"; }
 
