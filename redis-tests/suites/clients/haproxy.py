@@ -155,7 +155,7 @@ def test_a_long_command_and_a_short_cut_drop_no_client(context):
         assert node.call("DEBUG", "SLEEP", 3).value == b"OK"
         cluster.wait_until_serves()
         cluster.isolate(node)
-        time.sleep(2)  # the length of the cut
+        wait_for(lambda: balancer.states("strong")[node.name] != "UP", "a check fails", DEADLINE_S, 0.05)
         cluster.heal()
         cluster.wait_until_serves()
         for level in balancer.ports:

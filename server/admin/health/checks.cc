@@ -606,7 +606,7 @@ constexpr Check kChecks[] = {
      "export --fence, send CAPSTAN PROMOTE."},
     {"export-lagging", kWarning, find_export_lag,
      "The target of a [live export](docs/reference/export.md#lag-and-cost) is more than `health-max-lag` behind.",
-     "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --stop."},
+     "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --abort."},
     {"disk-low", kWarning, find_low_disk, "Less than `health-min-free-disk` of the volume is free, by default 10 %.",
      kDiskRemedy},
     {"disk-slow", kWarning, find_slow_disk,

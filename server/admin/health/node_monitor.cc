@@ -81,6 +81,7 @@ Result<> NodeMonitor::receive(const std::string& node, std::span<const std::stri
 void NodeMonitor::tick() {
   constexpr int64_t kCheckIntervalMs = 1000;
   traffic_.tick();
+  local_master_.review();
   if (monotonic_ms() < next_check_ms_ || worker_.node().shutting_down()) return;
   next_check_ms_ = INT64_MAX;
   gather_report(worker_, kCheckedParts, [this](const NodeReport& report) {

@@ -7,6 +7,7 @@
 #include "server/admin/health/history.h"
 #include "server/admin/health/problems.h"
 #include "server/admin/health/traffic_recorder.h"
+#include "server/admin/local_master.h"
 #include "server/node/node_observer.h"
 #include "server/node/node_poll.h"
 
@@ -72,6 +73,7 @@ class NodeMonitor final : public NodeObserver {
   ProblemTracker problems_;
   History history_;
   TrafficRecorder traffic_{worker_};
+  LocalMaster local_master_{worker_};
   int64_t next_check_ms_ = 0;
 };
 

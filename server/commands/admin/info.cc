@@ -11,12 +11,12 @@
 
 #include "base/text.h"
 #include "server/admin/info_sections.h"
+#include "server/admin/local_master.h"
 #include "server/admin/metrics.h"
 #include "server/client/client_set.h"
 #include "server/commands/admin/cluster/presentation.h"
 #include "server/commands/admin/cluster/topology_reply.h"
 #include "server/node/node.h"
-#include "server/node/sentinel/local_master.h"
 
 namespace capstan {
 namespace {

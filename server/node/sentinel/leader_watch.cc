@@ -66,7 +66,6 @@ void LeaderWatch::poll() {
   roles_.poll();
   if (worker_.monotonic_now_ms() < next_events_ms_) return;
   next_events_ms_ = worker_.monotonic_now_ms() + kSentinelEventsIntervalMs;
-  local_master_.review();
   publish_sentinel_events(false);
   if (worker_.settings().has_tls_port()) publish_sentinel_events(true);
 }

@@ -2,11 +2,12 @@
 // Sentinel's events for the shard whose leader is the Sentinel master. Belongs to the worker.
 #pragma once
 
+#include <set>
+#include <string>
 #include <string_view>
 #include <vector>
 
 #include "server/client/redirector.h"
-#include "server/node/sentinel/local_master.h"
 #include "server/node/sentinel/role_arbiter.h"
 #include "server/node/sentinel/sentinel_events.h"
 
@@ -27,7 +28,8 @@ class LeaderWatch {
   Result<> fail_over_to(std::string_view node);
   // On worker 0.
   RoleArbiter& roles() { return roles_; }
-  LocalMaster& local_master() { return local_master_; }
+  // The users to whom SENTINEL names this node instead of the leader (server/admin/local_master.h).
+  std::set<std::string>& local_users() { return local_users_; }
 
  private:
   void publish_sentinel_events(bool tls);
@@ -38,7 +40,7 @@ class LeaderWatch {
   SentinelEvents tls_events_;  // TLS clients are told other ports
   int64_t next_events_ms_ = 0;
   RoleArbiter roles_{worker_};
-  LocalMaster local_master_{worker_};
+  std::set<std::string> local_users_;
 };
 
 }  // namespace capstan

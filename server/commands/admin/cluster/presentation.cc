@@ -2,11 +2,11 @@
 
 #include <utility>
 
+#include "server/admin/local_master.h"
 #include "server/admin/served_levels.h"
 #include "server/client/client_set.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/leader_watch.h"
-#include "server/node/sentinel/local_master.h"
 #include "server/node/sentinel/sentinel_users.h"
 #include "server/node/worker/worker.h"
 

@@ -1,5 +1,6 @@
 // SENTINEL: master discovery and manual failover for clients of Redis Sentinel.
 #include "resp/glob.h"
+#include "server/admin/local_master.h"
 #include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
 #include "server/commands/admin/cluster/map_replies.h"

@@ -1,5 +1,5 @@
 // Lets a node that is cut off be the Sentinel master for the users whose weak logins it can still serve
-// (docs/reference/sentinel.md, "In a partition"). Worker 0 chooses those users, and every worker has a copy of the set.
+// (docs/reference/sentinel.md, "In a partition"). It belongs to worker 0, and tells each worker's LeaderWatch.
 #pragma once
 
 #include <set>
@@ -17,8 +17,7 @@ class LocalMaster {
  public:
   explicit LocalMaster(Worker& worker) : worker_(worker) {}
 
-  bool serves(const std::string& user) const { return users_.contains(user); }
-  // On worker 0, a few times per second.
+  // A few times per second.
   void review();
 
  private:

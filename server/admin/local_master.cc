@@ -1,4 +1,4 @@
-#include "server/node/sentinel/local_master.h"
+#include "server/admin/local_master.h"
 
 #include <absl/strings/str_cat.h>
 
@@ -7,12 +7,14 @@
 #include <utility>
 
 #include "base/hash.h"
+#include "server/acl/users.h"
 #include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
 #include "server/admin/served_levels.h"
 #include "server/client/access_control.h"
 #include "server/client/pubsub/pubsub.h"
 #include "server/execution/executor.h"
+#include "server/node/node.h"
 #include "server/node/sentinel/leader_watch.h"
 #include "server/node/worker/worker.h"
 
@@ -20,7 +22,7 @@ namespace capstan {
 
 bool has_local_master(const Session& session) {
   return session.user_level != nullptr && session.host.settings().cluster &&
-         worker_of(session).leader_watch().local_master().serves(session.user->name());
+         worker_of(session).leader_watch().local_users().contains(session.user->name());
 }
 
 // After the cut, the users stay until there is a leader to send them to.
@@ -30,7 +32,7 @@ bool LocalMaster::is_cut_off() const {
 }
 
 void LocalMaster::review() {
-  if (is_reviewing_ || (users_.empty() && !is_cut_off())) return;
+  if (is_reviewing_ || worker_.node().shutting_down() || (users_.empty() && !is_cut_off())) return;
   is_reviewing_ = true;
   gather_shard_statuses(worker_, [this](const std::vector<ShardStatus>& shards) {
     is_reviewing_ = false;
@@ -55,8 +57,9 @@ LocalMaster::Users LocalMaster::choose_users(const Topology& topology) const {
 // The workers get the set before the events, so a client that hears an event and then asks gets the new answer.
 void LocalMaster::switch_to(const Users& users, const std::vector<ShardStatus>& shards) {
   const Users before = std::exchange(users_, users);
-  for (unsigned i = 1; i < worker_.host().workers(); ++i)
-    worker_.post(i, [users](Worker& other) { other.leader_watch().local_master().users_ = users; });
+  const auto adopt = [users](Worker& worker) { worker.leader_watch().local_users() = users; };
+  adopt(worker_);
+  for (unsigned i = 1; i < worker_.host().workers(); ++i) worker_.post(i, adopt);
   announce(before, topology_of(worker_, shards, false), false);
   if (worker_.settings().has_tls_port()) announce(before, topology_of(worker_, shards, true), true);
 }
@@ -70,8 +73,9 @@ void LocalMaster::announce(const Users& before, const Topology& topology, bool t
   std::vector<std::string> changed;
   std::ranges::set_symmetric_difference(before, users_, std::back_inserter(changed));
   for (const std::string& user : changed) {
+    const bool is_local = users_.contains(user);
     const std::string message =
-        absl::StrCat(worker_.settings().master_name(), " ", master_for(!serves(user)), " ", master_for(serves(user)));
+        absl::StrCat(worker_.settings().master_name(), " ", master_for(!is_local), " ", master_for(is_local));
     const Publication event{.channel = "+switch-master",
                             .message = message,
                             .sentinel_event = true,
