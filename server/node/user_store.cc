@@ -26,6 +26,16 @@ Result<> as_reply(const Result<>& result) {
   return result ? result : Error{result.error().code, "ERR " + result.error().message};
 }
 
+// The previous release does not start with a rule for a command that it does not know.
+Result<> check_rules_known_to_all(std::string_view users, const ActiveProtocol& protocol) {
+  constexpr std::string_view kNewCommands[] = {"capstan|finishupgrade"};
+  for (const std::string_view command : kNewCommands) {
+    if (protocol.version() < kNewestProtocol && users.contains(command))
+      return Error{ErrorCode::kInvalid, "a rule can name " + std::string(command) + " once the upgrade is final"};
+  }
+  return {};
+}
+
 }  // namespace
 
 std::string UserStore::directory() const { return node_.settings()->directory + "/shards"; }
@@ -180,6 +190,7 @@ void UserStore::change(const acl::Author& author, const Edit& edit, const Done& 
       return Error{ErrorCode::kInvalid, "not applied, because this connection's own user has changed meanwhile"};
     const Result<std::string> text = edited_text(edit);
     if (!text) return text.error();
+    if (Result<> known = check_rules_known_to_all(*text, node_.active_protocol()); !known) return known;
     map.settings[std::string(kUsersSetting)] = {*text, map.epoch};
     return {};
   };

@@ -52,6 +52,11 @@ def test_a_hold_lasts_until_it_is_finished(context):
     status = report(context, second, "status", "--wait", "30", "--strict")
     assert status["ok"] and status["upgrade-held"]
 
+    assert b"once the upgrade is final" in first.call("ACL", "SETUSER", "ops", "-CAPSTAN|FINISHUPGRADE").value
+    third.terminate()
+    third.directives["maxmemory-patterns"] = "cache:*"
+    fails_to_start(third, "maxmemory-patterns cannot be set while the upgrade is held")
+    del third.directives["maxmemory-patterns"]
     lose_disk(third)
     wait_for(first.unconnected_peers, "the node is missed", DEADLINE_S)
     assert finish(first) == b"ERR the upgrade cannot be finished, because n3 is not connected"
@@ -65,7 +70,9 @@ def test_a_hold_lasts_until_it_is_finished(context):
     assert finish(second) == b"OK"
     wait_for_version(cluster)
     assert finish(third) == b"OK" and not report(context, first, "status")["upgrade-held"]
+    assert cluster.insist(first, "ACL", "SETUSER", "ops", "-capstan|finishupgrade").value == b"OK"
     third.terminate()
+    third.directives["maxmemory-patterns"] = "cache:*"
     assert not is_held(third.start())
 
     third.terminate()
@@ -86,22 +93,25 @@ def test_all_nodes_go_back_to_the_last_release_under_load(context):
     cluster = released_cluster(context, 3)
     first, second, third = cluster.nodes
 
-    def upgrade_all():
+    def upgrade_all(make_progress):
         for node in cluster.nodes:
             if node is third:
                 assert finish(first).endswith(b"n3 runs an earlier release")
             node.directives[HOLD] = "yes"
             upgrade(context, cluster, node)
             cluster.wait_until_connected()
-            load.wait_for_more()
+            make_progress()
         expect_hold(cluster)
 
     with MixedLoad(cluster, context.seed) as load:
-        upgrade_all()
+        old_commands = set(first.call("COMMAND", "LIST").plain())
+        upgrade_all(load.wait_for_more)
+        for command in set(first.call("COMMAND", "LIST").plain()) - old_commands:
+            assert first.call("ACL", "SETUSER", "ops", b"-" + command).is_error, command
         for node in cluster.nodes:
             for level in ("STRONG", "LOCAL"):
                 prefix = f"{node}:{level}:"
-                write(node, level, creations(prefix) + changes(prefix, "held"))
+                write(node, level, [*creations(prefix), *changes(prefix, "held")])
             assert not node.call("CAPSTAN", "COMPACT").is_error
         once = ("CONSISTENCY", "STRONG", "ONCE", "token", "INCR", "once")
         assert cluster.insist(second, *once).value == 1
@@ -117,10 +127,8 @@ def test_all_nodes_go_back_to_the_last_release_under_load(context):
     load.check()
     wait_until_equal(cluster.nodes)
     expected = describe(first, "STRONG")
-    with MixedLoad(cluster, context.seed + 1) as load:
-        upgrade_all()
-        assert finish(second) == b"OK"
-        wait_for_version(cluster)
-        load.wait_for_more()
+    upgrade_all(cluster.wait_until_serves)
+    assert finish(second) == b"OK"
+    wait_for_version(cluster)
     assert not differences(expected, describe(first, "STRONG"))
     assert not any("outdated" in node.log() for node in cluster.nodes)

@@ -138,6 +138,14 @@ Result<> check_no_hold(const Settings& settings, std::string_view what) {
                            what)};
 }
 
+// The previous release would apply the eviction policy to all keys.
+Result<> check_way_back(const Settings& settings) {
+  if (!settings.holds_upgrade || !settings.eviction.is_confined()) return {};
+  return Error{ErrorCode::kInvalid,
+               "maxmemory-patterns cannot be set while the upgrade is held, because the previous release would evict "
+               "the other keys too. Set it after CAPSTAN FINISHUPGRADE"};
+}
+
 }  // namespace
 
 // A directory without an identity has never been part of a cluster, and a removed node has no peers.
@@ -147,7 +155,8 @@ Result<> check_peer_releases(const Settings& settings) {
   const Result<std::optional<cluster::Identity>> identity = load_identity(settings);
   if (!identity || !*identity) return identity ? Result<>() : identity.error();
   const Result<ProtocolVersion> stored = PeerCompatibility::load_version(shards_directory(settings));
-  if (!stored || *stored >= kOldestProtocol) return stored ? Result<>() : stored.error();
+  if (!stored) return stored.error();
+  if (*stored >= kOldestProtocol) return *stored < kNewestProtocol ? check_way_back(settings) : Result<>();
   if (Result<> checked = check_no_hold(settings, fmt::format("a release before 0.{}", kOldestProtocol)); !checked)
     return checked;
 
