@@ -96,8 +96,8 @@ std::vector<ConnectionOptions> SentinelGroup::replicas() const {
 
 void SentinelGroup::require_no_failover() const {
   const std::vector<Json> all = views();
-  if (config_epoch(all.front()) > epoch_) report_failover(all.front());
-  if (!std::ranges::contains(all, master_.address(), instance_address)) report_failover(all.front());
+  if (config_epoch(all.front()) > epoch_) report_failover();
+  if (!std::ranges::contains(all, master_.address(), instance_address)) report_failover();
   for (const Json& view : all) {
     if (view.at("flags").get<std::string>().contains("failover_in_progress"))
       throw std::runtime_error("Sentinel is failing " + name_ + " over, so " + master_.address() + " may lack writes");
@@ -110,14 +110,15 @@ void SentinelGroup::watch() try {
   ConnectionOptions sentinel = sentinels_.front();
   sentinel.timeout_s = 1;
   const Json view = to_object(ServerConnection(sentinel).call({"SENTINEL", "MASTER", name_}));
-  if (config_epoch(view) > epoch_) report_failover(view);
+  if (config_epoch(view) > epoch_) report_failover();
 } catch (const ConnectionError&) {
   next_watch_ms_ = monotonic_ms() + 30'000;
 }
 
-void SentinelGroup::report_failover(const Json& view) const {
-  throw std::runtime_error("Sentinel has failed " + name_ + " over to " + instance_address(view) + ", so the copy of " +
-                           master_.address() + " may lack writes");
+// A sentinel raises the epoch before it names the new master, so the message cannot name that.
+void SentinelGroup::report_failover() const {
+  throw std::runtime_error("Sentinel has failed " + name_ + " over, so the copy of " + master_.address() +
+                           " may lack writes. Start again when all sentinels name the new master");
 }
 
 }  // namespace capstan::tools

@@ -32,7 +32,7 @@ class SentinelGroup {
   std::vector<Json> ask_all(const char* subcommand) const;
   // The replies of SENTINEL MASTER, with the highest epoch first.
   std::vector<Json> views() const;
-  [[noreturn]] void report_failover(const Json& view) const;
+  [[noreturn]] void report_failover() const;
 
   const std::string name_;
   std::vector<ConnectionOptions> sentinels_;

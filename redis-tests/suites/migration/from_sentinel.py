@@ -113,13 +113,23 @@ def test_a_promoted_replica_is_fenced_too(context):
     assert all(source.fenced())
 
 
-def test_the_way_back_lifts_the_replicas_fences(context):
+def go_back(context, master_loses_its_fence):
     context.require_deep()
     source, target = SentinelSource(context), context.server()
     assert source.follow(target, "--fence", "--fallback").cut_over()["fallback"] and all(source.fenced())
+    if master_loses_its_fence:
+        ask(source.master, "CONFIG", "SET", "min-replicas-to-write", 0)
     with exporting(context, target, source.master, "--to-pass", PASSWORD) as exporter:
         exporter.cut_over()
     assert not any(source.fenced())
+
+
+def test_the_way_back_lifts_the_replicas_fences(context):
+    go_back(context, master_loses_its_fence=False)
+
+
+def test_the_way_back_lifts_them_also_without_a_fence_on_the_master(context):
+    go_back(context, master_loses_its_fence=True)
 
 
 def test_a_failover_of_the_source_ends_the_import(context):

@@ -7,13 +7,17 @@
 namespace capstan::tools {
 namespace {
 
-// After import --sentinel the replicas have the fence too, and a promoted one would refuse all writes.
+// After import --sentinel the replicas have the fence too, and a promoted one would refuse all writes. They keep
+// theirs when a restart lifts the target's.
 void lift_fences(ExportTarget& target, Report& report) {
-  target.fence()->lift(target.server());
-  report.text += "The target's fence is lifted.\n";
+  if (target.fence()) {
+    target.fence()->lift(target.server());
+    report.text += "The target's fence is lifted.\n";
+  }
   for (const std::string& replica : replica_addresses_in(target.server().info("replication"))) try {
       RedisFence::lift_if_found(target.options().at(replica));
     } catch (const std::runtime_error& error) {
+      if (!target.fence()) continue;  // most exports follow no import
       add_warning(report, "if the replica " + replica + " has a fence, run " + target.fence()->lift_advice() +
                               " there (" + error.what() + ")");
     }
@@ -27,7 +31,7 @@ Report confirm_target(ExportTarget& target, const ExportPosition& position,
   await_replicas(target.server(), position.replicas, timeout_s);
   if (write_count && target.write_count() != *write_count)
     throw std::runtime_error("the target has restarted or was written during the cut-over; run compare");
-  if (target.fence()) lift_fences(target, report);
+  lift_fences(target, report);
   const Durability durability = make_durable(target.server(), [] {
     std::cerr << "The target has all data, and clients may use it. Waiting for its snapshot.\n";
   });
