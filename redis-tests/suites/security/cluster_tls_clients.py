@@ -123,3 +123,19 @@ def test_nodes_without_plain_ports_change_their_authority(context):
     wait_for(lambda: restarted.call(*write).value == b"OK", "all links are up", 4 * DEADLINE_S, 0.1)
     nodes = restarted.call("CLUSTER", "NODES").value
     assert all(b":%d@" % node.port in nodes for node in cluster.nodes)
+
+
+def test_a_plain_port_that_is_added_to_nodes_listed_by_their_tls_port(context):
+    context.require_capstan()
+    authority = context.authority("added")
+    cluster = context.cluster(start=False, network="proxies")
+    for node in cluster.nodes:
+        authority.secure(node).directives["port"] = free_port()
+    cluster.start()
+    leader = cluster.wait_for_leader()
+    follower = cluster.others(leader)[0]
+    question = ("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "capstan")
+    with Connection(follower.directives["port"]) as plain:
+        wait_for(lambda: int(plain.call(*question).plain()[1]) in {node.directives["port"] for node in cluster.nodes},
+                 "a plain client is told a plain port", DEADLINE_S)
+    assert int(follower.call(*question).plain()[1]) in {node.port for node in cluster.nodes}

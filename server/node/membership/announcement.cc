@@ -47,6 +47,8 @@ Announcement own_announcement(const Settings& settings) {
   Announcement own;
   own.host = settings.announce_hostname.empty() ? settings.announce_ip : settings.announce_hostname;
   own.port = settings.announce_port;
+  // The port in the list of nodes is for plain clients, unless it is the TLS port.
+  if (own.port == 0 && settings.cluster && settings.cluster->self().port == settings.tls_port) own.port = settings.port;
   const auto add_port = [&own](const char* purpose, uint16_t announced, uint16_t bound) {
     if (announced != 0 || bound != 0) own.ports[purpose] = announced != 0 ? announced : bound;
   };
