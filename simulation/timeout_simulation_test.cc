@@ -5,7 +5,9 @@
 #include <deque>
 #include <string>
 
+#include "base/random.h"
 #include "base/random_testing.h"
+#include "formats/protocol/error_table.h"
 #include "server/execution/executor.h"
 #include "server/shard/transactions/transaction_mutant.h"
 #include "simulation/machines/simulated_cluster.h"
@@ -117,9 +119,41 @@ BOOST_AUTO_TEST_CASE(steady_writes_at_a_cut_off_node_are_refused_in_time) {
       world.cut_off();
       for (size_t i = 0; i < 250; ++i, world.run_for(10)) world.send({"incr", world.key(i % shards)});
       BOOST_TEST(world.await_replies() <= kTimeoutMs + kSlackMs);
-      BOOST_TEST(world.count("-CLUSTERDOWN") == 250U);
+      // The shards get out of reach at different times. Unread input may gather behind a write that still waits.
+      const size_t uncertain = world.count("-" + std::string(kUncertainPipelinePrefix) + "CLUSTERDOWN");
+      BOOST_TEST((world.count("-CLUSTERDOWN") + uncertain == 250 && uncertain < shards));
     }
   }
+}
+
+BOOST_AUTO_TEST_CASE(after_a_long_cut_strong_requests_fail_at_once_and_weak_ones_go_on) {
+  with_new_seeds(6, [](uint64_t seed) {
+    Random random(seed);
+    World world(static_cast<PipelineOrder>(random.below(4)), 1 + static_cast<unsigned>(random.below(2)));
+    world.cut_off();
+    world.run_for(10'000);  // gossip declares the others dead
+    size_t weak_writes = 0;
+    for (int i = 0; i < 100; ++i, world.run_for(random.between(0, 20))) {
+      const size_t shard = random.below(4);
+      if (random.chance(0.5)) {
+        ++weak_writes;
+        world.send({"incr", world.cluster.keys(shard).key("weak")}, {{Level::kLocal}});
+      } else if (random.chance(0.5)) {
+        world.send({"incr", world.key(shard)});
+      } else {
+        world.send({"mset", world.key(shard), "1", world.key(shard + 1), "1"});
+      }
+    }
+    BOOST_TEST(world.await_replies() <= kSlackMs, "seed " << seed);
+    BOOST_TEST(world.count(":") == weak_writes, "seed " << seed);
+
+    const TimedReply& patient =
+        world.send({"exists", world.key(0), world.key(1), world.key(2), world.key(3)}, {{.timeout_ms = 60'000}});
+    world.run_for(2 * kTimeoutMs);
+    world.cluster.heal();
+    world.await_replies();
+    BOOST_TEST(patient.bytes == ":0\r\n", "seed " << seed << ": " << patient.bytes);
+  });
 }
 
 BOOST_FIXTURE_TEST_CASE(requests_for_healthy_shards_succeed_behind_a_timeout, World) {

@@ -1,6 +1,9 @@
 #include "cluster/membership/version_negotiation.h"
 
 #include <boost/test/unit_test.hpp>
+#include <optional>
+
+#include "base/random.h"
 
 namespace capstan::cluster {
 
@@ -96,6 +99,31 @@ BOOST_AUTO_TEST_CASE(an_empty_node_holds_only_an_upgrade) {
   BOOST_TEST(version_after_meeting(2, false) == 2u);
   BOOST_TEST(version_after_meeting(2, true) == 1u);
   BOOST_TEST(version_after_meeting(1, false) == 1u);
+}
+
+// Nodes restart with either release, and hear each other in any order. One of them holds whenever it runs the new one.
+BOOST_AUTO_TEST_CASE(no_order_of_upgrades_and_returns_escapes_a_hold) {
+  using Hold = VersionNegotiation::Hold;
+  for (uint64_t seed = 0; seed < 200; ++seed) {
+    Random random(seed);
+    const std::vector<unsigned> members = {0, 1, 2};
+    std::vector<ProtocolVersion> releases(members.size());
+    std::vector<std::optional<VersionNegotiation>> nodes(members.size());
+    const auto restart = [&](unsigned node, ProtocolVersion release) {
+      releases[node] = release;
+      nodes[node].emplace(node, release, 1, node == 0 && release == 2 ? Hold::kYes : Hold::kNo).set_members(members);
+    };
+    for (const unsigned node : members) restart(node, 1);
+    for (int step = 0; step < 100; ++step) {
+      const auto from = static_cast<unsigned>(random.below(3)), to = static_cast<unsigned>(random.below(3));
+      if (from == to) {
+        restart(to, random.chance(0.8) ? 2 : 1);
+      } else {
+        BOOST_TEST_REQUIRE(nodes[to]->receive(from, releases[from], nodes[from]->active(), nodes[from]->holds()));
+      }
+      BOOST_TEST_REQUIRE(nodes[to]->active() == 1u, "seed " << seed);
+    }
+  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()
