@@ -104,10 +104,7 @@ def test_all_nodes_go_back_to_the_last_release_under_load(context):
         expect_hold(cluster)
 
     with MixedLoad(cluster, context.seed) as load:
-        old_commands = set(first.call("COMMAND", "LIST").plain())
         upgrade_all(load.wait_for_more)
-        for command in set(first.call("COMMAND", "LIST").plain()) - old_commands:
-            assert first.call("ACL", "SETUSER", "ops", b"-" + command).is_error, command
         for node in cluster.nodes:
             for level in ("STRONG", "LOCAL"):
                 prefix = f"{node}:{level}:"

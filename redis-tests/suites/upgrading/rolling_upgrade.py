@@ -159,9 +159,10 @@ def test_old_nodes_parse_every_acl_rule(context):
     cluster.insist(new, "ACL", "SETUSER", "+u")
     targets = new.call("COMMAND", "LIST").plain() + [b"@" + name for name in new.call("ACL", "CAT").plain()]
     rules = [b"+" + target for target in targets] + [b"+select|1", b"+httl|k", b"-psync", b"(-@json)", b"(~a +get)"]
+    new_commands = set(new.call("COMMAND", "LIST").plain()) - set(old.call("COMMAND", "LIST").plain())
     for rule in rules + [b"consistency=local"]:
         replies = [node.call("ACL", "SETUSER", "+u", "reset", rule) for node in (new, old)]
-        assert [reply.value for reply in replies] == [b"OK"] * 2, (rule, replies)
+        assert [reply.is_error for reply in replies] == [rule[1:] in new_commands] * 2, (rule, replies)
     assert "cannot adopt" not in old.log()
 
 
