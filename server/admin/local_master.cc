@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <iterator>
-#include <utility>
 
 #include "base/hash.h"
 #include "server/acl/users.h"
@@ -25,19 +24,21 @@ bool has_local_master(const Session& session) {
          worker_of(session).leader_watch().local_users().contains(session.user->name());
 }
 
+const LocalMaster::Users& LocalMaster::current_users() const { return worker_.leader_watch().local_users(); }
+
 // After the cut, the users stay until there is a leader to send them to.
 bool LocalMaster::is_cut_off() const {
   return std::ranges::contains(worker_.host().long_leaderless_shards(), kSentinelShard) &&
-         (!users_.empty() || worker_.executor().shards().lacks_majority(kSentinelShard));
+         (!current_users().empty() || worker_.executor().shards().lacks_majority(kSentinelShard));
 }
 
 void LocalMaster::review() {
-  if (is_reviewing_ || worker_.node().shutting_down() || (users_.empty() && !is_cut_off())) return;
+  if (is_reviewing_ || worker_.node().shutting_down() || (current_users().empty() && !is_cut_off())) return;
   is_reviewing_ = true;
   gather_shard_statuses(worker_, [this](const std::vector<ShardStatus>& shards) {
     is_reviewing_ = false;
     const Users users = is_cut_off() ? choose_users(topology_of(worker_, shards)) : Users();
-    if (users != users_) switch_to(users, shards);
+    if (users != current_users()) switch_to(users, shards);
   });
 }
 
@@ -56,7 +57,7 @@ LocalMaster::Users LocalMaster::choose_users(const Topology& topology) const {
 
 // The workers get the set before the events, so a client that hears an event and then asks gets the new answer.
 void LocalMaster::switch_to(const Users& users, const std::vector<ShardStatus>& shards) {
-  const Users before = std::exchange(users_, users);
+  const Users before = current_users();
   const auto adopt = [users](Worker& worker) { worker.leader_watch().local_users() = users; };
   adopt(worker_);
   for (unsigned i = 1; i < worker_.host().workers(); ++i) worker_.post(i, adopt);
@@ -71,9 +72,9 @@ void LocalMaster::announce(const Users& before, const Topology& topology, bool t
   };
   if (master_for(true) == master_for(false)) return;
   std::vector<std::string> changed;
-  std::ranges::set_symmetric_difference(before, users_, std::back_inserter(changed));
+  std::ranges::set_symmetric_difference(before, current_users(), std::back_inserter(changed));
   for (const std::string& user : changed) {
-    const bool is_local = users_.contains(user);
+    const bool is_local = current_users().contains(user);
     const std::string message =
         absl::StrCat(worker_.settings().master_name(), " ", master_for(!is_local), " ", master_for(is_local));
     const Publication event{.channel = "+switch-master",

@@ -23,13 +23,13 @@ class LocalMaster {
  private:
   using Users = std::set<std::string>;
 
+  const Users& current_users() const;
   bool is_cut_off() const;
   Users choose_users(const Topology& topology) const;
   void switch_to(const Users& users, const std::vector<ShardStatus>& shards);
   void announce(const Users& before, const Topology& topology, bool tls) const;
 
   Worker& worker_;
-  Users users_;
   bool is_reviewing_ = false;
 };
 
