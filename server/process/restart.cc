@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cerrno>
 #include <cstdlib>
 #include <filesystem>
@@ -15,6 +16,8 @@ namespace capstan {
 namespace {
 
 constexpr const char* kRestartedVariable = "_CAPSTAN_RESTARTED";
+
+std::atomic<bool> has_unsaved_settings = false;
 
 std::vector<std::string>& command_line_for_restart() {
   static std::vector<std::string> words;
@@ -48,9 +51,12 @@ void enable_restart(const std::vector<std::string_view>& arguments) {
 
 bool has_restarted() { return std::getenv(kRestartedVariable) != nullptr; }
 
-bool restart_keeps_program() {
+void set_has_unsaved_settings(bool has) { has_unsaved_settings.store(has); }
+
+std::string_view restart_obstacle() {
   const std::vector<std::string>& words = command_line_for_restart();
-  return !words.empty() && words[0] == running_program();
+  if (words.empty() || words[0] != running_program()) return "its program file has been replaced";
+  return has_unsaved_settings.load() ? "it would lose values of CONFIG SET that CONFIG REWRITE has not saved" : "";
 }
 
 Error restart_process() {

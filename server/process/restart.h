@@ -12,8 +12,10 @@ namespace capstan {
 void enable_restart(const std::vector<std::string_view>& arguments);
 // Whether this process has restarted itself.
 bool has_restarted();
-// False before enable_restart(), and once the program's file has been replaced, as by the package of another release.
-bool restart_keeps_program();
+// Whether CONFIG SET has changed a value of this node that no file has. Any thread.
+void set_has_unsaved_settings(bool has);
+// Returns why a restart would not bring back the same server, or nothing. Any thread.
+std::string_view restart_obstacle();
 // Returns only if it fails. For the other threads this is a crash. Any thread.
 Error restart_process();
 

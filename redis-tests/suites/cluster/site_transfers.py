@@ -137,6 +137,16 @@ def test_a_last_copy_returns_to_its_old_state(context):
     assert report(context, west, "export", Path(west.directory).with_name("west.rdb"))["ok"]
 
 
+def test_no_restart_discards_a_setting_of_the_node(context):
+    context.require_deep()
+    sites = Sites(context, 1, 1).diverge()
+    (west,) = sites.west
+    assert west.call("CONFIG", "SET", "maxmemory-samples", 7).value == b"OK"
+    sites.lose_the_east_during_a_transfer()
+    wait_for_log(west, "does not restart itself, because it would lose values of CONFIG SET")
+    assert west.call("CONFIG", "GET", "maxmemory-samples").plain()[1] == b"7" and previous_files(west)
+
+
 def leave_free(node, megabytes):
     """Returns the file that takes the rest of the node's disk."""
     ballast = Path(node.directory).with_name("ballast")

@@ -21,6 +21,7 @@
 #include "server/node/user_store.h"
 #include "server/process/log.h"
 #include "server/process/memory_use.h"
+#include "server/process/restart.h"
 #include "server/table/owned_arguments.h"
 
 namespace capstan {
@@ -99,6 +100,7 @@ void set_on_node(Node& node, const std::shared_ptr<const ConfigChange>& change, 
     if (const Directive& directive = *find_directive(pairs[i]); directive.means_nothing())
       log_warning("CONFIG SET " + std::string(directive.name) + " has no effect in Capstan");
   }
+  if (settings->values != node.settings()->values) set_has_unsaved_settings(true);
   set_log_level(settings->log_level);
   set_log_hides_keys(settings->hides_keys_in_log);
   set_background_purge(settings->background_purge);
@@ -165,6 +167,7 @@ Outcome rewrite(Call& call) {
   return on_first_worker(call, [](Node& node, const SendReply& send) {
     Result<> done = rewrite_config_file(*node.settings(), environ);
     if (done) done = node.users().rewrite_configuration();
+    if (done) set_has_unsaved_settings(false);
     if (!done) log_warning("CONFIG REWRITE: " + done.error().message);
     send([&](resp::Writer& out) { done ? out.ok() : out.error("ERR Rewriting config file: " + done.error().message); });
   });
